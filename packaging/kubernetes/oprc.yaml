@@ -151,7 +151,7 @@ spec:
               app.kubernetes.io/component: gateway
       containers:
         - name: gateway
-          image: oprc:0.1.0
+          image: oprc:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - gateway
@@ -260,7 +260,7 @@ spec:
               oprc/pool: ""
       containers:
         - name: host
-          image: oprc:0.1.0
+          image: oprc:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - host

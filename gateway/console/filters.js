@@ -16,16 +16,17 @@ const RANGES = [
   [">=", "≥"],
 ];
 const PREFIX = ["^=", "begins with"];
+const WORDS = ["~=", "has the words"];
 const ELEMENT = ["@=", "has"];
 
 /** The operators that a query accepts for a type. An unknown type gets all. */
 function operators(type) {
   if (constants(type) || type.type === "boolean") return EQUALITY;
-  if (type.type === "array") return [ELEMENT];
+  if (type.type === "array") return type.items?.type === "string" ? [ELEMENT, WORDS] : [ELEMENT];
   if (type.type === "object" || type.contentEncoding) return [];
-  if (!type.type) return [...EQUALITY, ...RANGES, PREFIX, ELEMENT];
+  if (!type.type) return [...EQUALITY, ...RANGES, PREFIX, WORDS, ELEMENT];
   const isText = type.type === "string" && !type.format;
-  return [...EQUALITY, ...RANGES, ...(isText ? [PREFIX] : [])];
+  return [...EQUALITY, ...RANGES, ...(isText ? [PREFIX, WORDS] : [])];
 }
 
 /** Whether a query can order objects by a field of this type. */

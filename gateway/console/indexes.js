@@ -25,9 +25,10 @@ export async function indexes({ name, signal }) {
       "The class has no indexes. Its manifest declares them with [[class.index]].",
     );
   }
-  const row = ({ name: index, fields, state }) => {
+  const row = ({ name: index, fields, words = [], state }) => {
     const [tone, meaning] = STATES[state] ?? ["warning", ""];
-    return [index, h("code", {}, fields.join(", ")), [badge(state, tone), ` ${meaning}`]];
+    const shown = fields.map((field) => (words.includes(field) ? `words of ${field}` : field));
+    return [index, h("code", {}, shown.join(", ")), [badge(state, tone), ` ${meaning}`]];
   };
   const content = () => table("Indexes", ["Index", "Fields", "State"], all.map(row));
   const element = h("div", {}, content());

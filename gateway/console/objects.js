@@ -168,7 +168,8 @@ function listing(source, first, change) {
 
 /** The name of a column. It orders the objects by the field, and then reverses that. */
 function heading({ state, view: { where, order } }, key, change) {
-  if (!hasOrder(state.typeOf(key))) return key;
+  const isSearched = where.some((condition) => condition.startsWith(`${key}~=`));
+  if (isSearched || !hasOrder(state.typeOf(key))) return key;
   const arrow = (order === key && " ↑") || (order === `-${key}` && " ↓");
   const sort = () => change({ where, order: order === key ? `-${key}` : key });
   return button([key, arrow], sort, { class: "plain", "aria-label": `Order by ${key}` });

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use crate::id::ClassName;
-use crate::indexes::{IndexField, IndexTime};
+use crate::indexes::{IndexField, IndexTime, words};
 use crate::key_range::KeyRange;
 use crate::read_set::{Dependency, DependencyKind};
 use crate::scalar::Scalar;
@@ -20,6 +20,8 @@ const DEPENDENCIES_MAX: usize = 256;
 const FIELD_RANGES_MAX: usize = 64;
 /// A longer value bounds no range, because an index compares only the beginning of a text.
 const BOUND_BYTES_MAX: usize = 64;
+/// Joins the words of a search. No word has it.
+const WORD_SEPARATOR: &str = ",";
 
 impl Dependency {
     /// On one object, which need not exist.
@@ -64,7 +66,13 @@ impl Dependency {
         page: Option<&QueryPage>,
     ) -> Vec<Self> {
         let (entering, deciding): (_, Vec<_>) = match most_selective(conditions) {
-            Some((path, term)) => (Self::on_value(class, path, term), vec![path]),
+            Some((condition, term)) if condition.is_search() => {
+                let search = Self::new(class.as_str(), DependencyKind::Words, &condition.field);
+                (Self { term, ..search }, vec![&*condition.field])
+            }
+            Some((Condition { field, .. }, term)) => {
+                (Self::on_value(class, field, term), vec![field])
+            }
             None => match Self::on_range(class, conditions, order, page) {
                 Some(range) => (range, conditions.iter().map(|it| &*it.field).collect()),
                 None => return vec![Self::on_class(class.as_str())],
@@ -141,7 +149,12 @@ impl Dependency {
         !is_beyond(&self.term, Ordering::Less) && !is_beyond(&self.end, Ordering::Greater)
     }
 
-    /// Those that a commit touches, except for values and ranges.
+    /// Whether this search of [`DependencyKind::Words`] finds a field with these words.
+    pub fn is_met_by(&self, field: &BTreeSet<String>) -> bool {
+        words::has_all(field, self.term.split(WORD_SEPARATOR))
+    }
+
+    /// Those that a commit touches, except for values, ranges and words.
     pub fn of_event(class: &ClassName, event: &Event) -> Vec<Self> {
         let mut all = Vec::new();
         if event.action() != ObjectAction::None {
@@ -194,12 +207,12 @@ impl Dependency {
         }
     }
 
-    /// What a range is a part of: its whole object, or all values of its path. Both are in the same
-    /// stream of events as the range.
+    /// What a range or search is a part of: its whole object, or all values of its path. Both are
+    /// in the same stream of events as the part.
     pub fn widened(&self) -> Option<Self> {
         let kind = match self.kind() {
             DependencyKind::Fields => DependencyKind::Object,
-            DependencyKind::Values => DependencyKind::Values,
+            DependencyKind::Values | DependencyKind::Words => DependencyKind::Values,
             _ => return None,
         };
         Some(Self::new(&self.class, kind, &self.subject))
@@ -243,17 +256,22 @@ fn certain_order(value: &Scalar<'_>, other: &Scalar<'_>) -> Option<Ordering> {
     }
 }
 
-/// The path and the term of the condition that probably has the fewest objects: the id of a user
-/// is longer than a status.
-fn most_selective(conditions: &[Condition]) -> Option<(&str, String)> {
-    let (condition, term) = conditions
+/// The condition that probably has the fewest objects, with its term: the id of a user is longer
+/// than a status.
+fn most_selective(conditions: &[Condition]) -> Option<(&Condition, String)> {
+    let term_of = |condition: &Condition| {
+        if !condition.is_search() {
+            return term(&condition.scalar());
+        }
+        Some(words::of_search(&condition.value).join(WORD_SEPARATOR)).filter(|it| !it.is_empty())
+    };
+    conditions
         .iter()
         .filter(|condition| condition.operator().selects_one_value())
-        .filter_map(|condition| Some((condition, term(&condition.scalar())?)))
+        .filter_map(|condition| Some((condition, term_of(condition)?)))
         .max_by_key(|(condition, term)| {
             (condition.operator() == ConditionOperator::Has, term.len())
-        })?;
-    Some((&condition.field, term))
+        })
 }
 
 /// A text that is the same for all values that a query can take for equal.
@@ -379,6 +397,18 @@ mod tests {
             let touched = Dependency::of_value(&class(), &conditions[0].field, field.as_bytes());
             assert_eq!(intersect(&read, &touched), expected, "{condition} {field}");
         }
+    }
+
+    #[test]
+    fn search_depends_on_the_texts_that_it_finds() {
+        let read = |condition| {
+            let conditions = [parse_condition(condition).unwrap()];
+            Dependency::of_query(&class(), &conditions, "", Some(&QueryPage::default())).remove(0)
+        };
+        let words = |text: &str| words::of_value(&Scalar::Text(text.into()));
+        assert!(read("a~=ben le").is_met_by(&words("Lee, Benjamín")));
+        assert!(!read("a~=ben le").is_met_by(&words("Ben Li")));
+        assert_eq!(read("a~=").kind(), DependencyKind::Class);
     }
 
     #[test]

@@ -85,7 +85,14 @@ pub const INDEX_TEXT_BYTES_MAX: usize = 256;
 /// Elements of a list that get rows in an index. A query reads a longer list from its object,
 /// within the limits of a scan.
 pub const INDEX_ELEMENTS_MAX: usize = 1_000;
-/// Size of a field's value in an index. A larger one counts as missing, unless it is a list.
+/// Distinct beginnings of the words in a text that get rows in an index, which suffices for about
+/// 10,000 words of prose. A write of more is `payload-too-large`. A longer text that is older than
+/// the index is read from its object, like a long list.
+pub const INDEX_BEGINNINGS_MAX: usize = 10_000;
+/// Characters of a word that a search compares, after folding.
+pub const WORD_CHARS_MAX: usize = 32;
+/// Size of a field's value in an index. A larger one counts as missing, except for `has` and
+/// searches, which read it from its object.
 pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 /// Conditions of a query; more is `invalid`.
 pub const QUERY_CONDITIONS_MAX: usize = 16;
@@ -101,6 +108,8 @@ pub const QUERY_POSITION_BYTES_MAX: usize = 4 * KIB;
 pub const SCAN_OBJECTS_MAX: usize = 1_000;
 /// Size of the values that such a query compares in one partition; more is `invalid`.
 pub const SCAN_BYTES_MAX: usize = MIB;
+/// Rows that a search compares in one group for a page, which takes seconds; more is `invalid`.
+pub const SEARCH_ROWS_MAX: u64 = 1_000_000;
 /// Objects that a request counts. Beyond it, the response says that there are more.
 pub const QUERY_COUNT_MAX: u64 = 100_000;
 /// Objects that a host counts at once, which takes milliseconds. Larger numbers are reduced to

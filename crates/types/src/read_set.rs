@@ -59,4 +59,7 @@ pub enum DependencyKind {
     /// Those of any object that then has a value from `term` to `end` in the field with this path.
     /// The bounds are written like the value of a field.
     Values = 6,
+    /// Those of any object that a search for `term` in the field with this path then finds.
+    /// `Feature::WordSearch`.
+    Words = 7,
 }

@@ -9,6 +9,8 @@
 use std::fmt;
 use std::sync::LazyLock;
 
+use crate::error::{Code, Problem};
+
 /// In development builds, this variable replaces [`ClusterVersion::NEWEST`], so that one program
 /// can play several releases.
 pub const NEWEST_VARIABLE: &str = "OPRC_TEST_NEWEST_VERSION";
@@ -22,7 +24,7 @@ impl ClusterVersion {
     /// The version of the first release. Unreleased builds have used the lower numbers.
     pub const OLDEST: Self = Self(31);
     /// The version of the newest [`Feature`].
-    pub const NEWEST: Self = Self(31);
+    pub const NEWEST: Self = Self(32);
 
     /// The newest version that this process supports: see [`NEWEST_VARIABLE`].
     pub fn newest() -> Self {
@@ -45,6 +47,20 @@ impl ClusterVersion {
     /// Whether programs may use a feature while this version is active.
     pub fn has(self, feature: Feature) -> bool {
         self >= feature.since()
+    }
+
+    /// Checks that this version, the active one, has a feature. `user` is what needs it.
+    ///
+    /// # Errors
+    /// `conflict`, with the steps that turn the feature on.
+    pub fn require(self, feature: Feature, user: &str) -> Result<(), Problem> {
+        if self.has(feature) {
+            return Ok(());
+        }
+        let since = feature.since();
+        let detail = format!("{user} needs cluster version {since}, but the cluster has {self}");
+        Err(Problem::not_run(Code::Conflict, detail)
+            .hint("upgrade all hosts and gateways, and then run `oprc cluster finalize`"))
     }
 
     /// The end of an error about something that has this version, which is not supported. It names
@@ -70,12 +86,17 @@ impl fmt::Display for ClusterVersion {
 
 /// A format or rule that the first release lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Feature {}
+pub enum Feature {
+    /// Indexes of the words in texts, and the queries that search them.
+    WordSearch,
+}
 
 impl Feature {
     /// The first version that has it.
     pub const fn since(self) -> ClusterVersion {
-        match self {}
+        match self {
+            Self::WordSearch => ClusterVersion(32),
+        }
     }
 }
 

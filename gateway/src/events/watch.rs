@@ -101,7 +101,7 @@ impl Watch {
                 (Some(ObjectId::parse(subject)?), EventContent::Changes)
             }
             DependencyKind::Class | DependencyKind::LostValue => (None, EventContent::Changes),
-            DependencyKind::Value | DependencyKind::Values => {
+            DependencyKind::Value | DependencyKind::Values | DependencyKind::Words => {
                 (None, EventContent::Field(subject.clone()))
             }
         };

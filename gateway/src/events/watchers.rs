@@ -1,12 +1,15 @@
 //! The live methods that wait for commits in one hub, by their dependencies. They need no queue,
 //! because any number of commits causes one further run.
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use oprc_types::id::{ClassName, PartitionId};
+use oprc_types::indexes::{IndexField, words};
 use oprc_types::read_set::{Dependency, DependencyKind};
+use oprc_types::scalar::Scalar;
 use oprc_types::wire::{Event, EventPage, ObjectAction, Tag};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -37,8 +40,8 @@ type Signals = HashMap<Dependency, HashMap<usize, Arc<Signal>>>;
 
 #[derive(Default)]
 pub(super) struct Watchers {
-    /// Ranges are under their object or path, because each must be compared with a commit. All
-    /// other dependencies are under the empty text.
+    /// Ranges and searches are under their object or path, because each must be compared with a
+    /// commit. All other dependencies are under the empty text.
     groups: HashMap<String, Signals>,
     /// The last event of each partition that they have seen. It can be ahead of the hub's position.
     pub(super) positions: HashMap<PartitionId, u64>,
@@ -46,7 +49,9 @@ pub(super) struct Watchers {
 
 fn group_of(dependency: &Dependency) -> &str {
     match dependency.kind() {
-        DependencyKind::Fields | DependencyKind::Values => &dependency.subject,
+        DependencyKind::Fields | DependencyKind::Values | DependencyKind::Words => {
+            &dependency.subject
+        }
         _ => "",
     }
 }
@@ -105,7 +110,13 @@ impl Watchers {
                 Some((path, values)) => {
                     let value = values.fields.first().map_or(&b"null"[..], |it| &it.value);
                     self.wake(&Dependency::of_value(class, path, value), event);
-                    self.wake_ranges(path, event, |range| range.has_value(value));
+                    let pointer = IndexField::parse(path).pointer();
+                    let words =
+                        LazyCell::new(|| words::of_value(&Scalar::of_field(value, pointer)));
+                    self.wake_ranges(path, event, |range| match range.kind() {
+                        DependencyKind::Words => range.is_met_by(&words),
+                        _ => range.has_value(value),
+                    });
                 }
             }
         }

@@ -5,6 +5,7 @@ use oprc_types::catalog::Class;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::{ObjectQuery, parse_condition};
 use oprc_types::limits::PAGE_ITEMS_MAX;
+use oprc_types::version::ClusterVersion;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::prelude::*;
 
@@ -132,7 +133,7 @@ proptest! {
         prop_assert!(query.starts_with(&condition.field) && query.ends_with(&condition.value));
         let conditions = vec![condition];
         let wanted = ObjectQuery { conditions, order: query, ..ObjectQuery::default() };
-        if let Ok(plan) = wanted.plan(&Class::default()) {
+        if let Ok(plan) = wanted.plan(&Class::default(), ClusterVersion::NEWEST) {
             // a scan would ignore a condition whose field is not in its index
             let has_field = plan.index.parsed_fields().any(|field| field.path == plan.conditions[0].field);
             prop_assert!(plan.is_scan && has_field);

@@ -249,6 +249,7 @@ fn conditions(messages: Vec<pb::Condition>) -> Result<Vec<Condition>> {
             pb::Operator::AtLeast => ConditionOperator::AtLeast,
             pb::Operator::Prefix => ConditionOperator::Prefix,
             pb::Operator::Has => ConditionOperator::Has,
+            pb::Operator::Search => ConditionOperator::Search,
         };
         Ok(Condition::from_json(
             &message.field,

@@ -106,7 +106,7 @@ async fn plan_query(
     let (view, deployed) = context.find_class(class).await?;
     let plan = QueryObjects {
         consistency: context.state.consistency(consistency) as i32,
-        ..query.plan(&deployed)?
+        ..query.plan(&deployed, view.version())?
     };
     let sets = partition_sets(grid_of(&view, &deployed)?, &plan);
     Ok((plan, sets))

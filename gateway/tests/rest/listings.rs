@@ -175,8 +175,7 @@ async fn query_of_an_index_that_is_being_built_is_rejected() {
     let index = Index {
         name: "by-due".into(),
         fields: vec!["due".into()],
-        times: Vec::new(),
-        state_version: 0,
+        ..Index::default()
     };
     let settings = ClassSettings {
         indexes: vec![index],

@@ -164,7 +164,8 @@ impl<'a> WriteSetBuilder<'a> {
     ///
     /// # Errors
     /// `write-limit` for too many messages or times of fields, `denied` for a message that the
-    /// class may not send, `conflict` for writes after a deletion that must wait for workflows.
+    /// class may not send, `conflict` for writes after a deletion that must wait for workflows,
+    /// `payload-too-large` for a text that is too long for an index of its words.
     pub(crate) fn of_changes(
         self,
         changes: BufferedChanges,
@@ -174,6 +175,7 @@ impl<'a> WriteSetBuilder<'a> {
         let mut set = WriteSet::unchanged();
         let is_cleared = !changes.fields.shows_committed();
         if let Some(change) = changes.fields.into_change() {
+            self.check_texts(&change)?;
             set.change = change;
         }
         set.events = changes.events.items;
@@ -238,10 +240,16 @@ impl<'a> WriteSetBuilder<'a> {
         change: ObjectChange,
         expirations: FieldExpirations,
     ) -> Result<WriteSet, Problem> {
+        self.check_texts(&change)?;
         let mut set = WriteSet::unchanged();
         set.change = change;
         let fired = self.apply_times(&mut set, expirations, &mut ReadBudget::default())?;
         self.with_triggered(set, &fired)
+    }
+
+    fn check_texts(self, change: &ObjectChange) -> Result<(), Problem> {
+        let mut indexes = self.class.settings.indexes.iter();
+        indexes.try_for_each(|index| index.check_texts(&change.writes))
     }
 
     /// Only settles the message that a failed method was run for, if there is one.

@@ -150,6 +150,7 @@ async fn check_revision(
     if deploy.keeps_settings {
         check_kept_settings(host, &deploy)?;
     }
+    component.check_version(host.odgm.catalog().view().version())?;
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
     let serves_http = component.serves_http(&class) || deploy.settings.assets().is_some();

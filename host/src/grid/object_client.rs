@@ -33,7 +33,8 @@ use crate::components::class_registry::find_class;
 use crate::metrics::Metrics;
 use crate::problems::{is_transient, purged};
 
-/// Queries without an index that a host runs at the same time. A class gets one of them.
+/// Queries without an index, and long searches, that a host runs at the same time. A class gets one
+/// of them.
 const SCANS_MAX: usize = 2;
 
 /// A [`Target`] that a task can own.
@@ -405,7 +406,7 @@ impl ObjectClient {
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
         let plan = query
-            .plan(known)
+            .plan(known, catalog.version())
             .map_err(|problem| cannot_find(class, problem))?;
         if plan.is_scan && !may_scan {
             return Err(cannot_find(class, plan.scan_not_allowed()));

@@ -142,11 +142,12 @@ async fn read_group<T: Send + 'static>(
             skipped.retain(|partition_id| !reader.includes(*partition_id));
             match prepare_read(turns, &name, &reader, &mut query)? {
                 Some(outdated) => Err(OdgmError::Outdated(outdated)),
-                None if query.is_scan => {
+                None if let Some(found) = reader.if_short(&query, read) => found,
+                None => {
                     let query = query.clone();
-                    scan(turns, &name, deadline, move || read(&reader, &query)).await?
+                    let read_long = move || reader.read_long(&query, read);
+                    scan(turns, &name, deadline, read_long).await?
                 }
-                None => read(&reader, &query),
             }
         };
         let found = match found {
@@ -250,7 +251,8 @@ fn not_upgraded(class: &ClassName, object: &ObjectId) -> Problem {
     ))
 }
 
-/// Runs a query without an index on a blocking thread, because it can take seconds.
+/// Runs a query without an index, or a long search, on a blocking thread, because it can take
+/// seconds.
 async fn scan<T: Send + 'static>(
     turns: &TurnExecutor,
     class: &ClassName,
@@ -259,9 +261,9 @@ async fn scan<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let slot = timeout_at(deadline, turns.guests.objects.scans.wait(class)).await;
     let slot = slot.map_err(|_| {
-        let detail = format!("too many queries scan {class} without an index");
+        let detail = format!("too many queries scan {class} without an index, or for common words");
         Problem::not_run(Code::Overloaded, detail)
-            .hint("declare an index for the query in the manifest")
+            .hint("declare an index for the query in the manifest, or search for rarer words")
     })?;
     let scanned = spawn_blocking(move || {
         let _slot = slot; // the thread goes on if the caller gives up

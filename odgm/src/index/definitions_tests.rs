@@ -22,8 +22,7 @@ fn index(name: &str, fields: &[&str]) -> Index {
     Index {
         name: name.into(),
         fields: fields.iter().copied().map(str::to_owned).collect(),
-        times: Vec::new(),
-        state_version: 0,
+        ..Index::default()
     }
 }
 

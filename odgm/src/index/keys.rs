@@ -12,6 +12,9 @@
 //! | list | `07` |
 //! | in place of the elements of a list that is too long for a row each | `08` |
 //!
+//! A field with words has `01` in place of its value. Its elements are the beginnings of its words,
+//! as texts.
+//!
 //! In a descending field all bits are inverted. No value is a prefix of another one, so the order
 //! of several fields is that of their bytes. They are on disks, and replicas compute them: they
 //! never change.
@@ -19,12 +22,12 @@
 use std::ops::Range;
 
 use oprc_types::catalog::Index;
-use oprc_types::indexes::{IndexField, IndexTime};
+use oprc_types::indexes::{IndexField, IndexTime, words};
 use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::Condition;
 use oprc_types::wire::ConditionOperator::{
-    AtLeast, AtMost, Equal, Greater, Has, Less, NotEqual, Prefix,
+    AtLeast, AtMost, Equal, Greater, Has, Less, NotEqual, Prefix, Search,
 };
 
 use crate::storage::key_encoding::{prefix_end, push_bytes, push_text};
@@ -73,7 +76,12 @@ pub(crate) fn push_field<'c>(
     content: Option<&'c [u8]>,
 ) -> Scalar<'c> {
     let scalar = indexed_value(field, content);
-    push_directed(values, field, &scalar);
+    let whole = if field.is_words {
+        &Scalar::Null
+    } else {
+        &scalar
+    };
+    push_directed(values, field, whole);
     scalar
 }
 
@@ -84,6 +92,9 @@ pub(super) fn element_keys(
     content: &[u8],
     value: &Scalar<'_>,
 ) -> Vec<Vec<u8>> {
+    if field.is_words {
+        return word_keys(field, content);
+    }
     let elements = value.elements();
     let may_hide_list = content.len() > INDEXED_VALUE_BYTES_MAX
         && matches!(content.trim_ascii_start(), [b'[' | b'{', ..]);
@@ -91,6 +102,15 @@ pub(super) fn element_keys(
         return vec![vec![directed(field, LONG_LIST)]];
     }
     elements.map(|element| value_key(field, &element)).collect()
+}
+
+/// [`element_keys`] for a field with words.
+fn word_keys(field: IndexField<'_>, content: &[u8]) -> Vec<Vec<u8>> {
+    let Some(beginnings) = words::indexed(content, field.pointer()) else {
+        return vec![vec![directed(field, LONG_LIST)]];
+    };
+    let key = |beginning: String| value_key(field, &Scalar::Text(beginning.into()));
+    beginnings.into_iter().map(key).collect()
 }
 
 /// A value as the rows have it in this field.
@@ -207,9 +227,14 @@ fn push_number(key: &mut Vec<u8>, text: &str) {
     }
 }
 
-/// Whether a condition has no meaning for a list. Only `has` and the test for `null` have one.
+/// Whether a condition compares with one value, and so has no meaning for a list.
 pub(super) fn needs_single_value(condition: &Condition) -> bool {
-    condition.operator() != Has && condition.scalar() != Scalar::Null
+    !is_about_elements(condition) && !matches!(condition.scalar(), Scalar::Null | Scalar::List(_))
+}
+
+/// Whether a condition looks for elements or words, which have rows of their own.
+pub(super) fn is_about_elements(condition: &Condition) -> bool {
+    matches!(condition.operator(), Has | Search)
 }
 
 /// The bit of a kind of list in the field at `position`, in
@@ -346,6 +371,10 @@ pub(super) fn meets_condition(condition: &Condition, value: Option<&[u8]>) -> bo
             .elements()
             .any(|element| value_key(field, &element) == wanted);
     }
+    if condition.operator() == Search {
+        let text = Scalar::of_field(value.unwrap_or_default(), field.pointer());
+        return words::has_all(&words::of_value(&text), words::of_search(&condition.value));
+    }
     let mut row = vec![0]; // stands for the prefix of an index's rows
     let matching = range(&row, field, condition);
     push_field(&mut row, field, value);
@@ -355,14 +384,13 @@ pub(super) fn meets_condition(condition: &Condition, value: Option<&[u8]>) -> bo
 /// The field that a condition compares.
 pub(super) fn field_of(condition: &Condition) -> IndexField<'_> {
     IndexField {
-        path: &condition.field,
-        is_descending: false,
         is_time: condition.is_time,
+        ..IndexField::ascending(&condition.field)
     }
 }
 
 /// All keys that begin with `prefix`.
-fn all_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
+pub(super) fn all_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
     // There is an end, because the first byte, such as that of a section, is never `ff`.
     prefix.clone()..prefix_end(prefix).unwrap_or_default()
 }
@@ -388,7 +416,7 @@ fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec
     let equal = all_with([rows, &value].concat());
     let same_type = all_with([rows, &value[..1]].concat());
     match (condition.operator(), field.is_descending) {
-        (Equal | Has | NotEqual | Prefix, _) => equal,
+        (Equal | Has | NotEqual | Prefix | Search, _) => equal,
         (Less, false) | (Greater, true) => same_type.start..equal.start,
         (AtMost, false) | (AtLeast, true) => same_type.start..equal.end,
         (Greater, false) | (Less, true) => equal.end..same_type.end,

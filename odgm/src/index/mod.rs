@@ -10,6 +10,9 @@
 //! section of their own for each field. A query with `has` reads the rows of one element there, and
 //! other queries read only the main section, so no query meets an object twice.
 //!
+//! The beginnings of the words of a text have rows like the elements of a list. A [`search`] finds
+//! the objects that the rows of all its words have in common.
+//!
 //! Objects that are not upgraded to the state version of an index have [`outdated_rows`].
 
 mod definitions;
@@ -22,6 +25,7 @@ mod query_rows;
 pub(crate) mod rows;
 #[cfg(test)]
 mod rows_tests;
+mod search;
 pub(crate) mod state_versions;
 mod values;
 

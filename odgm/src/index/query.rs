@@ -8,8 +8,9 @@ use std::iter::once;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId, PartitionId};
-use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX};
+use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SEARCH_ROWS_MAX};
 use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::keys::field_of;
@@ -20,6 +21,12 @@ use crate::objects::reader::Reader;
 use crate::records::{ClassIndexes, Head, parse_row_value};
 use crate::storage::ReplicaState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
+use crate::storage::read_meter::{LOOKUP_BYTES, read_within};
+
+/// About what the read meter counts for each row that a search compares.
+const SEEK_BYTES: u64 = LOOKUP_BYTES as u64 + 64;
+/// The rows that a search compares in a few milliseconds.
+const SHORT_SEARCH_ROWS_MAX: u64 = 3_000;
 
 /// Answers queries for a class from one snapshot of some partitions; see
 /// [`crate::Partition::query_reader`]. Drop it soon: deleted data stays on the disk while it
@@ -72,6 +79,42 @@ impl QueryReader {
         self.partitions
             .iter()
             .any(|it| it.reader.space().partition() == partition)
+    }
+
+    /// Calls `read`, unless the query turns out to take long. It then belongs on a thread that may
+    /// block: a scan always, and a search if many objects have only some of its words.
+    pub fn if_short<T>(
+        &self,
+        query: &QueryObjects,
+        read: impl FnOnce(&Self, &QueryObjects) -> T,
+    ) -> Option<T> {
+        if query.is_scan {
+            None
+        } else if query.is_search() {
+            read_within(SHORT_SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query))
+        } else {
+            Some(read(self, query))
+        }
+    }
+
+    /// Calls `read` for a query that is not [short](Self::if_short).
+    ///
+    /// # Errors
+    /// Those of `read`; [`OdgmError::Query`] beyond about [`SEARCH_ROWS_MAX`].
+    pub fn read_long<T>(
+        &self,
+        query: &QueryObjects,
+        read: impl FnOnce(&Self, &QueryObjects) -> Result<T, OdgmError>,
+    ) -> Result<T, OdgmError> {
+        if query.is_scan {
+            return read(self, query);
+        }
+        read_within(SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query)).unwrap_or_else(|| {
+            let detail = "too many objects have only some of the searched words";
+            let hint = "search for a rarer word, or add a condition on another field of the index";
+            let problem = Problem::new(Code::Invalid, detail).hint(hint);
+            Err(OdgmError::Query(problem))
+        })
     }
 
     /// Returns a page of the objects that a query finds, and whether more follow. `None` if a

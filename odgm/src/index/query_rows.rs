@@ -1,6 +1,6 @@
 //! The index rows that a query finds in several partitions, merged into the order of the query. A
-//! scan computes the rows of an index that the class does not have. The rows of lists that are too
-//! long for their index are computed in the same way.
+//! scan computes the rows of an index that the class does not have. The rows of lists and texts
+//! that are too long for their index are computed in the same way.
 //!
 //! The merge is lazy: it reads one row of each partition, and then one for each row that the caller
 //! takes.
@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::iter::once;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -16,16 +17,18 @@ use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::limits::{
-    INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
+    INDEX_BEGINNINGS_MAX, INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX, SCAN_BYTES_MAX,
+    SCAN_OBJECTS_MAX,
 };
 use oprc_types::scalar::Scalar;
-use oprc_types::wire::{ConditionOperator, QueryObjects};
+use oprc_types::wire::{Condition, QueryObjects};
 
 use super::keys::{
-    invert, matching_ranges, meets_condition, needs_single_value, push_field, row_key, section,
-    undecided_rows, value_key,
+    all_with, invert, is_about_elements, matching_ranges, meets_condition, needs_single_value,
+    push_field, row_key, section, undecided_rows, value_key,
 };
 use super::outdated_rows::STALE_SECTION;
+use super::search::{Intersection, RowList, head_of, row_lists};
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
 use crate::records::{ClassIndexes, Head, StoredIndex, parse_row_value};
@@ -142,6 +145,10 @@ enum PartitionRows<'r> {
         rows: Records<'r>,
         prefix_bytes: usize,
     },
+    Common {
+        rows: Intersection<'r>,
+        prefix_bytes: usize,
+    },
     Computed(VecDeque<ScannedRow>),
 }
 
@@ -152,14 +159,25 @@ struct IndexRanges {
     matching: Vec<Range<Vec<u8>>>,
     /// See [`undecided_rows`].
     undecided: Vec<(u32, Range<Vec<u8>>)>,
+    /// The heads of the [`row_lists`], if there are several. `matching` is a part of the first.
+    heads: Vec<Vec<u8>>,
 }
 
 impl IndexRanges {
     fn of(query: &QueryObjects) -> Self {
-        let section = section(&query.index, &query.conditions);
+        let index = &query.index;
+        let lists = row_lists(&query.conditions);
+        let undecided = lists
+            .iter()
+            .flat_map(|list| undecided_rows(vec![section(index, list)], index, list));
+        let mut undecided: Vec<_> = undecided.collect();
+        undecided.dedup();
+
+        let heads = lists.iter().filter(|_| lists.len() > 1);
         Self {
-            matching: remaining_rows(&[section], query),
-            undecided: undecided_rows(vec![section], &query.index, &query.conditions),
+            matching: remaining_rows(&[section(index, &lists[0])], query, &lists[0]),
+            undecided,
+            heads: heads.map(|list| head_of(index, list)).collect(),
         }
     }
 }
@@ -178,6 +196,7 @@ impl<'r> RowMerge<'r> {
         class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<Self>, OdgmError> {
+        check_position(query)?;
         let in_index = (!query.is_scan).then(|| IndexRanges::of(query));
         let mut ranges = Vec::with_capacity(partitions.len());
         let mut current = BinaryHeap::with_capacity(partitions.len());
@@ -231,7 +250,11 @@ impl<'r> RowMerge<'r> {
 
     /// The number of rows that the merge has read from its partitions.
     pub(super) fn rows_read(&self) -> u64 {
-        self.rows_read
+        let seeks = self.ranges.iter().map(|rows| match rows {
+            PartitionRows::Common { rows, .. } => rows.seeks,
+            _ => 0,
+        });
+        self.rows_read + seeks.sum::<u64>()
     }
 }
 
@@ -247,6 +270,9 @@ impl PartitionRows<'_> {
         };
         let filled = match self {
             Self::Stored { rows, prefix_bytes } => rows
+                .next_record()?
+                .map(|(key, object)| fill(&key[*prefix_bytes..], object)),
+            Self::Common { rows, prefix_bytes } => rows
                 .next_record()?
                 .map(|(key, object)| fill(&key[*prefix_bytes..], object)),
             Self::Computed(rows) => rows
@@ -284,12 +310,22 @@ impl Reader {
             self.rows_of_undecided(class, query, undecided.map(|(_, range)| stored(range)))?;
 
         let prefix_bytes = prefix.len() + 1; // with the section
+        let directed = |range: &Range<Vec<u8>>| match stored(range) {
+            rows if query.is_reversed => rows.reversed(),
+            rows => rows,
+        };
+        let list = |head: &[u8], range: &Range<Vec<u8>>| RowList {
+            head: key(head),
+            rows: directed(range),
+        };
         let ranges = wanted.matching.iter().map(|range| {
-            let mut rows = stored(range);
-            if query.is_reversed {
-                rows = rows.reversed();
-            }
-            PartitionRows::Stored { rows, prefix_bytes }
+            let Some((first, others)) = wanted.heads.split_first() else {
+                let rows = directed(range);
+                return PartitionRows::Stored { rows, prefix_bytes };
+            };
+            let others = others.iter().map(|it| list(it, &all_with(it.clone())));
+            let rows = Intersection::new(once(list(first, range)).chain(others).collect());
+            PartitionRows::Common { rows, prefix_bytes }
         });
         Ok(ranges.chain(computed).collect())
     }
@@ -348,7 +384,8 @@ impl Reader {
         query: &QueryObjects,
         objects: impl IntoIterator<Item = String>,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let ranges = remaining_rows(SCAN_PREFIX, query);
+        let first_list = row_lists(&query.conditions).swap_remove(0);
+        let ranges = remaining_rows(SCAN_PREFIX, query, &first_list);
         let mut rows = Vec::new();
         let mut read_bytes = 0;
         let mut outdated = Vec::new();
@@ -370,11 +407,13 @@ impl Reader {
                 }
 
                 let conditions = || query.conditions.iter().filter(|it| it.field == field.path);
-                if let Some(has) = conditions().find(|it| it.operator() == ConditionOperator::Has) {
-                    if !meets_condition(has, value.as_deref()) {
+                let mut pairs = query.conditions.iter().zip(&*first_list);
+                let wanted = pairs.find(|(it, _)| it.field == field.path && is_about_elements(it));
+                if let Some((condition, in_row)) = wanted {
+                    if !meets_condition(condition, value.as_deref()) {
                         continue 'objects;
                     }
-                    values.extend(value_key(field, &has.scalar()));
+                    values.extend(value_key(field, &in_row.scalar()));
                     continue;
                 }
 
@@ -400,19 +439,52 @@ impl Reader {
     }
 }
 
+/// Checks that the position of a query has the values that its conditions select. With those of
+/// another query, it would silently skip all objects or none.
+fn check_position(query: &QueryObjects) -> Result<(), OdgmError> {
+    if query.after.is_empty() {
+        return Ok(());
+    }
+    // without the section
+    let mut head = head_of(&query.index, &row_lists(&query.conditions)[0]).split_off(1);
+    if query.is_reversed {
+        invert(&mut head);
+    }
+    if query.after.starts_with(&head) {
+        return Ok(());
+    }
+    let problem = Problem::new(Code::Invalid, "the cursor is from other conditions");
+    Err(OdgmError::Query(
+        problem.hint("begin the query again, without the cursor"),
+    ))
+}
+
 fn too_many_long_lists(query: &QueryObjects) -> OdgmError {
+    let (values, hint) = if query.is_search() {
+        let hint = format!(
+            "keep searched texts within {INDEXED_VALUE_BYTES_MAX} bytes and {INDEX_BEGINNINGS_MAX} distinct beginnings of words, or make each part an object"
+        );
+        ("texts or lists", hint)
+    } else {
+        let hint = format!(
+            "keep lists within {INDEX_ELEMENTS_MAX} elements and {INDEXED_VALUE_BYTES_MAX} bytes, or make each element an object"
+        );
+        ("lists", hint)
+    };
     let detail = format!(
-        "a partition has more than {SCAN_BYTES_MAX} bytes of lists that are too long for the index {}",
+        "a partition has more than {SCAN_BYTES_MAX} bytes of {values} that are too long for the index {}",
         query.index.name
     );
-    OdgmError::Query(Problem::new(Code::Invalid, detail).hint(format!(
-        "keep lists within {INDEX_ELEMENTS_MAX} elements and {INDEXED_VALUE_BYTES_MAX} bytes, or make each element an object"
-    )))
+    OdgmError::Query(Problem::new(Code::Invalid, detail).hint(hint))
 }
 
 /// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of
-/// all rows in its section of the index.
-fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Vec<Range<Vec<u8>>> {
+/// all rows in its section of the index, and `conditions` are the first of its [`row_lists`].
+fn remaining_rows(
+    prefix: &[u8],
+    query: &QueryObjects,
+    conditions: &[Condition],
+) -> Vec<Range<Vec<u8>>> {
     let remaining = |Range { start, end }: Range<Vec<u8>>| {
         if query.after.is_empty() {
             return start..end;
@@ -425,7 +497,7 @@ fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Vec<Range<Vec<u8>>> {
         last.push(0); // the first key after it
         start.max(last)..end
     };
-    let ranges = matching_ranges(prefix, &query.index, &query.conditions).into_iter();
+    let ranges = matching_ranges(prefix, &query.index, conditions).into_iter();
     ranges
         .map(remaining)
         .filter(|range| !range.is_empty())

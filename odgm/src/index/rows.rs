@@ -130,15 +130,18 @@ pub(crate) fn write_index_rows<'a>(
         versions.map(|version| version.is_some_and(|it| is_outdated(it, &index.definition)))
     };
     let is_moved = |index: &&StoredIndex| {
-        is_touched(index, keeps_fields && has_same_tag, write) || outdated_in(index).contains(&true)
+        is_touched(index, keeps_fields, write) || outdated_in(index).contains(&true)
     };
-    let touched: Vec<_> = indexes.items.iter().filter(is_moved).collect();
+    let all = indexes.items.iter();
+    let touched: Vec<_> = all.filter(|it| !has_same_tag || is_moved(it)).collect();
     if touched.is_empty() {
         return Ok(());
     }
 
     let unset = || IndexValues::new(touched.iter().map(|index| &index.definition));
     let mut old = unset();
+    let moved = touched.iter().copied().filter(is_moved);
+    old.skip_words_except(&moved.map(|index| &index.definition).collect::<Vec<_>>());
     if let Some(head) = before {
         old.read(state, class, object, head)?;
     }

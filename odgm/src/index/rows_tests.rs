@@ -29,8 +29,7 @@ fn index(number: u64, fields: &[&str]) -> StoredIndex {
         definition: Index {
             name: format!("i{number}"),
             fields: fields.iter().copied().map(str::to_owned).collect(),
-            times: Vec::new(),
-            state_version: 0,
+            ..Index::default()
         },
         is_built: true,
         ..StoredIndex::default()

@@ -33,8 +33,10 @@ pub(super) struct FieldValues<'i> {
 #[derive(Clone, Default, PartialEq)]
 struct RowValue {
     whole: Vec<u8>,
-    /// Empty unless it is a list.
+    /// Empty unless it is a list, or has words.
     elements: Vec<Vec<u8>>,
+    /// See [`IndexValues::skip_words_except`].
+    skips_words: bool,
 }
 
 impl<'i> IndexValues<'i> {
@@ -61,6 +63,15 @@ impl<'i> IndexValues<'i> {
 
     pub(super) fn fields_mut(&mut self) -> &mut [FieldValues<'i>] {
         &mut self.fields
+    }
+
+    /// Leaves out the words of texts, except for these indexes. In the others, only the version in
+    /// the main row changes.
+    pub(super) fn skip_words_except(&mut self, moved: &[&Index]) {
+        for (field, value) in self.fields.iter_mut().flat_map(|known| &mut known.values) {
+            let mut needed = moved.iter().flat_map(|index| index.parsed_fields());
+            value.skips_words = field.is_words && !needed.any(|other| other == *field);
+        }
     }
 
     /// Sets all values to those of a stored object.
@@ -164,7 +175,9 @@ impl FieldValues<'_> {
         for (field, value) in &mut self.values {
             value.whole.clear();
             let scalar = push_field(&mut value.whole, *field, content);
-            value.elements = element_keys(*field, content.unwrap_or_default(), &scalar);
+            if !value.skips_words {
+                value.elements = element_keys(*field, content.unwrap_or_default(), &scalar);
+            }
         }
     }
 

@@ -153,7 +153,7 @@ impl<'db> Records<'db> {
         self
     }
 
-    /// Lets a forward scan continue with the first record from `key` on.
+    /// Lets the scan continue with `key`, or else with the next record in its direction.
     pub(crate) fn seek(&mut self, key: Vec<u8>) {
         self.sought = Some(key);
     }
@@ -169,6 +169,7 @@ impl<'db> Records<'db> {
         let cursor = self.cursor.insert(cursor);
         let skipped_before = skipped_keys();
         match self.sought.take() {
+            Some(key) if self.is_reversed => cursor.seek_for_prev(key),
             Some(key) => cursor.seek(key),
             None if is_first && self.is_reversed => cursor.seek_to_last(),
             None if is_first => cursor.seek(&self.range.start),

@@ -19,8 +19,7 @@ fn index() -> Index {
     Index {
         name: "by-size".into(),
         fields: vec!["-size".into()],
-        times: Vec::new(),
-        state_version: 0,
+        ..Index::default()
     }
 }
 
@@ -133,8 +132,7 @@ async fn small_commits_to_large_indexed_documents_do_not_share_an_entry() {
     let member = |n: usize| Index {
         name: format!("i{n}"),
         fields: vec![format!("d#/a{n}")],
-        times: Vec::new(),
-        state_version: 0,
+        ..Index::default()
     };
     let settings = ClassSettings {
         indexes: (0..15).map(member).chain([index()]).collect(),

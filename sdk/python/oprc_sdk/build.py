@@ -51,8 +51,8 @@ package oprc:sdk;
 /// A class, with everything that the SDK imports.
 world component {
     $guest
-    include oprc:odgm/imports@0.1.0;
-    include oprc:odgm/declared-state@0.1.0;
+    include oprc:odgm/imports@0.1.1;
+    include oprc:odgm/declared-state@0.1.1;
     import oprc:primitives/crypto@0.1.0;
     import wasi:clocks/monotonic-clock@0.2.1;
     import wasi:config/store@0.2.0-rc.1;
@@ -69,7 +69,7 @@ _SOCKETS_WIT = """
     import wasi:sockets/tcp-create-socket@0.2.1;
 """
 _HANDLER_WIT = "export wasi:http/incoming-handler@0.2.1;"
-_AUTHORIZATION_WIT = "include oprc:odgm/authorizing@0.1.0;"
+_AUTHORIZATION_WIT = "include oprc:odgm/authorizing@0.1.1;"
 
 # The files in `wit`, each after those that it uses.
 _PACKAGES = [
@@ -84,7 +84,7 @@ _PACKAGES = [
 ]
 # Names of modules. Other packages have interfaces `store` and `types` too.
 _MODULES = {
-    "oprc:odgm/types@0.1.0": "types",
+    "oprc:odgm/types@0.1.1": "types",
     "oprc:primitives/types@0.1.0": "primitives_types",
     "wasi:config/store@0.2.0-rc.1": "config_store",
     "wasi:http/outgoing-handler@0.2.1": "http_handler",

@@ -68,6 +68,9 @@ def find(
     Objects meet all conditions. `None` also stands for a missing field, and `"address#/city"` for a
     member inside a field.
 
+    `{"name": {"search": "ben le"}}` finds "Lee, Benjamín": each word must begin a word of the
+    field, regardless of case and accents. The index must list the field in its `words`.
+
     The class needs a fitting `[[class.index]]` in its manifest. Without it, or with a field that
     the class does not declare, the query ends the call with an error that has the lines to add.
     `scan` allows reading all objects instead. That works only up to 1,000 objects in a partition,
@@ -77,8 +80,9 @@ def find(
     `next` as `after`.
     """
     objects = imports().objects
-    query = objects.Query(_conditions(where or {}), _order(order or {}), list(fields), after, scan)
-    page = objects.find(cls.__name__, query, limit)
+    conditions, words = _conditions(where or {})
+    query = objects.Query(conditions, _order(order or {}), list(fields), after, scan)
+    page = objects.search(cls.__name__, words, query, limit)
 
     hints = hints_of(cls)
     declared = getattr(cls, "__dataclass_fields__", {})
@@ -88,26 +92,35 @@ def find(
 
 def count(cls: type, *, where: Mapping[str, object] | None = None, scan: bool = False) -> int:
     """Returns the number of all objects that `find` finds."""
-    return int(imports().objects.count(cls.__name__, _conditions(where or {}), scan))
+    conditions, words = _conditions(where or {})
+    return int(imports().objects.count_search(cls.__name__, words, conditions, scan))
 
 
-def _conditions(where: Mapping[str, object]) -> list[Any]:
+def _conditions(where: Mapping[str, object]) -> tuple[list[Any], list[tuple[str, str]]]:
+    """Returns the comparisons, and the searched fields with their texts."""
     if not isinstance(where, Mapping):
         raise TypeError(f'where is {where!r}; write a dictionary, such as {{"status": "open"}}')
 
     conditions = []
+    words = []
     for field, wanted in where.items():
         comparisons = wanted if isinstance(wanted, Mapping) else {"eq": wanted}
         if not comparisons:
             raise TypeError(f"the condition for {field} is empty")
-        conditions += [_condition(field, name, value) for name, value in comparisons.items()]
-    return conditions
+        for name, value in comparisons.items():
+            if name != "search":
+                conditions.append(_condition(field, name, value))
+            elif isinstance(value, str):
+                words.append((field, value))
+            else:
+                raise TypeError(f'the search in {field} is {value!r}; pass a text, or "" for all')
+    return conditions, words
 
 
 def _condition(field: str, name: str, value: object) -> Any:
     if name not in _OPERATORS:
         raise TypeError(
-            f"{field}: {name} is not one of {', '.join(_OPERATORS)}; "
+            f"{field}: {name} is not one of {', '.join(_OPERATORS)}, search; "
             f'for a member, write "{field}#/{name}"'
         )
     objects = imports().objects

@@ -89,8 +89,8 @@ class CallsTest(unittest.TestCase):
                 objects=SimpleNamespace(
                     invoke=record,
                     call=record,
-                    find=record,
-                    count=record,
+                    search=record,
+                    count_search=record,
                     Condition=lambda *parts: parts,
                     Operator={"EQUAL": "=", "GREATER": ">", "HAS": "@="},
                     Query=tagged("query"),
@@ -168,7 +168,14 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(page, Page([FoundObject("o", 3, {"due": 5})], b"n"))
         self.assertEqual(
             self.calls,
-            [("Stock", ("query", [("status", "=", '"open"')], "-due", ["due"], b"a", False), 9)],
+            [
+                (
+                    "Stock",
+                    [],
+                    ("query", [("status", "=", '"open"')], "-due", ["due"], b"a", False),
+                    9,
+                )
+            ],
         )
 
     def test_requested_field_is_there_even_if_the_page_lacks_it(self) -> None:
@@ -193,12 +200,13 @@ class CallsTest(unittest.TestCase):
         where = {"tags": {"has": "null"}, "price": {"gt": Decimal(digits)}, "note": None}
         self.assertEqual(count(Stock, where=where, scan=True), 7)
         sent = [("tags", "@=", '"null"'), ("price", ">", digits), ("note", "=", "null")]
-        self.assertEqual(self.calls, [("Stock", sent, True)])
+        self.assertEqual(self.calls, [("Stock", [], sent, True)])
 
     def test_malformed_query_is_rejected(self) -> None:
         queries: list[tuple[Any, str]] = [
             ({"where": {"a": {}}}, "is empty"),
             ({"where": {"a": {"b": 1}}}, "a#/b"),
+            ({"where": {"a": {"search": None}}}, "pass a text"),
             ({"where": "a=1"}, "write a dictionary"),
             ({"order": {"a": "down"}}, '"asc" or "desc"'),
         ]

@@ -23,7 +23,13 @@ pub struct Field<C, T> {
 
 /// A condition for [`Query::filter`], from a method of [`Field`] such as [`Field::eq`].
 #[must_use]
-pub struct Condition<C>(wit::Condition, PhantomData<C>);
+pub struct Condition<C>(Test, PhantomData<C>);
+
+enum Test {
+    Comparison(wit::Condition),
+    /// A field, and the text whose words it must have.
+    Search(String, String),
+}
 
 /// A query for objects of the class `C`. The class needs an index for it: `[[class.index]]` in its
 /// manifest.
@@ -48,6 +54,7 @@ pub struct Condition<C>(wit::Condition, PhantomData<C>);
 pub struct Query<C> {
     class: String,
     query: wit::Query,
+    words: Vec<(String, String)>,
     objects: PhantomData<C>,
 }
 
@@ -156,6 +163,14 @@ impl<C: Callee, T: Value> Field<C, T> {
         self.condition(Operator::Prefix, prefix)
     }
 
+    /// The field is a text, or a list of texts, in which each word of `text` begins a word,
+    /// regardless of case and accents: "ben le" finds "Lee, Benjamín". The index must list the
+    /// field in its `words`.
+    pub fn search(&self, text: &str) -> Condition<C> {
+        let search = Test::Search(self.key.to_string(), text.to_owned());
+        Condition(search, PhantomData)
+    }
+
     /// The field is a list or set with this element. A query can have one such condition.
     pub fn has<V: Serialize + ?Sized>(&self, element: &V) -> Condition<C>
     where
@@ -193,7 +208,7 @@ impl<C: Callee, T: Value> Field<C, T> {
             operator,
             value: to_json(format_args!("the condition for {}", self.key), value),
         };
-        Condition(condition, PhantomData)
+        Condition(Test::Comparison(condition), PhantomData)
     }
 }
 
@@ -209,13 +224,17 @@ impl<C> Query<C> {
         Self {
             class,
             query,
+            words: Vec::new(),
             objects: PhantomData,
         }
     }
 
     /// Finds only objects that meet this condition, and all earlier ones.
     pub fn filter(mut self, condition: Condition<C>) -> Self {
-        self.query.conditions.push(condition.0);
+        match condition.0 {
+            Test::Comparison(comparison) => self.query.conditions.push(comparison),
+            Test::Search(field, text) => self.words.push((field, text)),
+        }
         self
     }
 
@@ -261,7 +280,7 @@ impl<C> Query<C> {
     #[track_caller]
     pub fn find(&self, limit: u32) -> Page<C> {
         access::note("objects of", &self.class);
-        let page = objects::find(&self.class, &self.query, limit);
+        let page = objects::search(&self.class, &self.words, &self.query, limit);
         let found = |object: wit::FoundObject| {
             let mut absent = self.query.fields.clone();
             absent.retain(|key| object.fields.iter().all(|(own, _)| own != key));
@@ -283,7 +302,8 @@ impl<C> Query<C> {
     #[track_caller]
     pub fn count(&self) -> u64 {
         access::note("objects of", &self.class);
-        objects::count(&self.class, &self.query.conditions, self.query.scan)
+        let Self { words, query, .. } = self;
+        objects::count_search(&self.class, words, &query.conditions, query.scan)
     }
 }
 

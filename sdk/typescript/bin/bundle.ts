@@ -323,7 +323,7 @@ function optionalImports(code: string, hasWorkflows: boolean): string {
   );
   return [
     `\nimport { extendHost } from ${JSON.stringify(sdkModule("host"))};`,
-    ...used.map((name) => `import * as ${name} from "oprc:odgm/${name}@0.1.0";`),
+    ...used.map((name) => `import * as ${name} from "oprc:odgm/${name}@0.1.1";`),
     `extendHost({ ${used.join(", ")} });`,
     // `whenIdle` needs a stream of bytes, which the engine has only if an import has one.
     hasWorkflows ? 'import "wasi:http/types@0.3.0";' : "",

@@ -30,8 +30,8 @@ let imports: ProvidedImports = {
   objects: {
     invoke: unavailable,
     call: unavailable,
-    find: unavailable,
-    count: unavailable,
+    search: unavailable,
+    countSearch: unavailable,
   },
   tasks: { start() {}, cancel() {}, current: () => undefined },
   workflows: { signal() {}, cancel() {} },

@@ -123,13 +123,17 @@ export interface FoundPage {
   next: Option<Uint8Array>;
 }
 
+/** Fields, each with the text whose words it must have. */
+export type Words = [field: string, text: string][];
+
 export interface Objects {
   invoke(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   invokeAsCaller(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
   get(object: ObjectRef, key: string): Option<Uint8Array>;
-  find(
+  search(
     className: string,
+    words: Words,
     query: {
       conditions: Condition[];
       order: string;
@@ -139,7 +143,7 @@ export interface Objects {
     },
     limit: number,
   ): FoundPage;
-  count(className: string, conditions: Condition[], scan: boolean): bigint;
+  countSearch(className: string, words: Words, conditions: Condition[], scan: boolean): bigint;
 }
 
 export interface Tasks {

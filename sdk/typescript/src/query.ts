@@ -5,7 +5,7 @@ import type { FieldList } from "./field_list.js";
 import type { FieldMap } from "./field_map.js";
 import { unreadable } from "./field_text.js";
 import { host } from "./host.js";
-import type { Condition, FoundPage, Operator } from "./imports.js";
+import type { Condition, FoundPage, Operator, Words } from "./imports.js";
 import { isPlainObject, plain, stringify, toText, type Members } from "./json.js";
 import { StateModel } from "./state.js";
 import { own } from "./values.js";
@@ -39,6 +39,15 @@ export type Comparison<V> = {
   gt?: Operand<V>;
   gte?: Operand<V>;
   startsWith?: unknown extends V ? string : V extends string ? string : never;
+  /**
+   * Words, such as the input of a search box. Each must begin a word of the field, regardless of
+   * case and accents. The index must list the field in its `words`.
+   */
+  search?: unknown extends V
+    ? string
+    : V extends string | readonly string[] | ReadonlySet<string>
+      ? string
+      : never;
   /** An element of an array or set. A query can have one such condition. */
   has?: unknown extends V
     ? Comparable
@@ -101,7 +110,7 @@ export type Stored<T> = T extends
 
 type Target = string | (new () => unknown);
 
-const OPERATORS: Record<keyof Comparison<unknown>, Operator> = {
+const OPERATORS: Record<Exclude<keyof Comparison<unknown>, "search">, Operator> = {
   eq: "equal",
   ne: "not-equal",
   lt: "less",
@@ -169,9 +178,11 @@ export function find(target: Target, query: object = {}): Page<unknown> {
   } = query as Query<Members>;
   refuseOptions(others);
   const [name, model] = resolve(target);
-  const page = host("objects").find(
+  const { conditions, words } = conditionsOf(where);
+  const page = host("objects").search(
     name,
-    { conditions: conditionsOf(where), order: orderOf(order), fields: [...fields], after, scan },
+    words,
+    { conditions, order: orderOf(order), fields: [...fields], after, scan },
     limit,
   );
 
@@ -228,7 +239,8 @@ export function count<T = Record<string, unknown>>(
 ): number {
   refuseOptions(others);
   const [name] = resolve(target);
-  return Number(host("objects").count(name, conditionsOf(where ?? {}), scan));
+  const { conditions, words } = conditionsOf(where ?? {});
+  return Number(host("objects").countSearch(name, words, conditions, scan));
 }
 
 /** The name under which a class is deployed, and the types of its fields. */
@@ -248,23 +260,31 @@ function resolve(target: Target): [string, StateModel] {
   return [running?.class ?? name, model];
 }
 
-function conditionsOf(where: unknown): Condition[] {
+function conditionsOf(where: unknown): { conditions: Condition[]; words: Words } {
   if (!isPlainObject(where)) {
     refuse(
       `where is ${stringify(plain(where))}; write an object, such as { status: "open", tags: { has: "red" } }`,
     );
   }
-  return Object.entries(where).flatMap(([field, wanted]) => {
+
+  const conditions: Condition[] = [];
+  const words: Words = [];
+  for (const [field, wanted] of Object.entries(where)) {
     const comparisons = Object.entries(isPlainObject(wanted) ? wanted : { eq: wanted });
     if (comparisons.length === 0) refuse(`the condition for ${field} is empty`);
-    return comparisons.map(([name, value]) => conditionOf(field, name, value));
-  });
+    for (const [name, value] of comparisons) {
+      if (name !== "search") conditions.push(conditionOf(field, name, value));
+      else if (typeof value === "string") words.push([field, value]);
+      else refuse(`the search in ${field} is ${shown(value)}; pass a text, or "" for all objects`);
+    }
+  }
+  return { conditions, words };
 }
 
 function conditionOf(field: string, name: string, value: unknown): Condition {
   const operator = own(OPERATORS, name);
   if (!operator) {
-    const known = Object.keys(OPERATORS).join(", ");
+    const known = [...Object.keys(OPERATORS), "search"].join(", ");
     refuse(`${field}: ${name} is not one of ${known}; for a member, write "${field}#/${name}"`);
   }
   // Skipping the condition, or taking it for `null`, would find objects that it should exclude.

@@ -51,12 +51,12 @@ beforeEach(() => {
       },
     },
     objects: {
-      find(...args) {
+      search(...args) {
         calls.push(args);
         return answer;
       },
       get: ({ id }, key) => toBytes(`"the large ${key} of ${id}"`),
-      count(...args) {
+      countSearch(...args) {
         calls.push(args);
         return 7n;
       },
@@ -67,7 +67,7 @@ beforeEach(() => {
 test("conditions reach the host as values", () => {
   const where = {
     title: "null",
-    members: { has: "ann" },
+    members: { has: "ann", search: "be" },
     balance: { gt: 2n ** 70n },
     "owner#/name": null,
   };
@@ -85,13 +85,15 @@ test("conditions reach the host as values", () => {
     { field: "balance", operator: "greater", value: "1180591620717411303424" },
     { field: "owner#/name", operator: "equal", value: "null" },
   ];
+  const words = [["members", "be"]];
   assert.deepEqual(calls, [
     [
       "DeployedBoard",
+      words,
       { conditions, order: "-balance,size", fields: [], after: undefined, scan: false },
       9,
     ],
-    ["DeployedBoard", conditions, true],
+    ["DeployedBoard", words, conditions, true],
   ]);
 });
 
@@ -127,6 +129,7 @@ test("a requested field is there even if the page lacks it", () => {
 test("a malformed query does not reach the host", () => {
   for (const [query, message] of [
     [{ where: { title: undefined } }, /title is undefined/],
+    [{ where: { title: { search: undefined } } }, /pass a text/],
     [{ where: { title: {} } }, /title is empty/],
     [{ where: { owner: { name: "ann" } } }, /owner#\/name/],
     [{ where: ["title=a"] }, /write an object/],

@@ -94,3 +94,43 @@ compare_queries() {
   add_builds host ", plain class" oprc_additions Plain
   compare_loads "Durable increments of $written objects, $clients clients"
 }
+
+# These search the $1 people for the words $2..., and return the first 20 names.
+oprc_searches() {
+  local IFS=+
+  load --get "/api/v1/classes/People$1/objects?where=name~%3D${*:2}&field=name&limit=20"
+}
+
+postgres_searches() {
+  local words
+  printf -v words ' & %s:*' "${@:2}"
+  postgres_load <<END
+SELECT id, name FROM people$1 WHERE words @@ to_tsquery('simple', '${words# & }') ORDER BY id LIMIT 20;
+END
+}
+
+compare_search() {
+  local people=$root/tests/bench/peers/people.py sizes=(10000 100000) size words
+  if installed postgres; then
+    start_postgres people.sql
+    for size in "${sizes[@]}"; do
+      python3 "$people" "$size" --tsv | psql --no-psqlrc --quiet --set=ON_ERROR_STOP=1 \
+        --command 'COPY people FROM STDIN' --command "CALL index_people('people$size')"
+    done
+  fi
+
+  start_oprc 0
+  for size in "${sizes[@]}"; do
+    deploy "People$size" kv $'[[class.index]]\nname = "search"\nfields = ["name"]\nwords = ["name"]'
+    python3 "$people" "$size" | "$oprc" class import "People$size" - --server "$server" >/dev/null
+  done
+
+  # A common and a rare word; a common beginning; two common words that few objects share.
+  for words in 'ben quig' ben 'ben le'; do
+    for size in "${sizes[@]}"; do
+      add_postgres ", $size rows" postgres_searches "$size" "$words"
+      loads+=("oprc, $size objects" "oprc_searches $size $words")
+    done
+    clients=1 compare_loads "The first 20 results of a search for '$words', 1 client"
+  done
+}

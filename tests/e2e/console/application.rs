@@ -61,6 +61,12 @@ fn table_of_objects_is_filtered_ordered_and_edited() {
 
         let mut page = open(&server, "#/classes/Order/objects").await;
         page.see("tr", "c@example.org").await;
+        page.fill("Field", "customer").await;
+        page.fill("Condition", "~=").await;
+        page.fill("Value", "ORG exam").await;
+        page.click("button", "Add filter").await;
+        page.see("main", "ORG exam").await;
+        page.see("p", "3 objects").await;
         page.fill("Field", "status").await;
         page.fill("Value", "paid").await;
         page.click("button", "Add filter").await;

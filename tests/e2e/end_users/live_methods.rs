@@ -134,6 +134,37 @@ async fn each_kind_of_read_is_watched(kind: Kind) {
     assert_eq!(listed.result().await, "2");
 }
 
+#[test]
+fn search_runs_again_only_for_the_objects_that_it_finds() {
+    oprc_tests::run(async {
+        let (app, rooms, _) = start(Kind::Embedded).await;
+        let runs = || async {
+            let metrics = Metrics::of(&app.root).await;
+            metrics.sum("oprc_gateway_calls_total", &[("method", "look")])
+        };
+        let mut found = Live::open(&app, "ann", look(&rooms, "search ben le")).await;
+        assert_eq!(found.result().await, "");
+        eventually("a second run has its search watched", || async {
+            (runs().await == 2).then_some(())
+        })
+        .await;
+
+        for number in 0..20 {
+            let title = format!("Ben {number}");
+            set(rooms.object("b"), json!({ "title": title })).await;
+        }
+        set(rooms.object("a"), json!({ "title": "Lee, Benjamín" })).await;
+        assert_eq!(found.result().await, "a");
+        // One more can follow, which has the found object watched.
+        assert!(runs().await <= 4);
+
+        for (id, title, expected) in [("b", "Ben Leigh", "ab"), ("a", "Lee, Ann", "b")] {
+            set(rooms.object(id), json!({ "title": title })).await;
+            assert_eq!(found.result().await, expected);
+        }
+    });
+}
+
 async fn only_what_was_read_causes_a_run(kind: Kind) {
     let (app, rooms, room) = start(kind).await;
     let runs = || async {

@@ -12,5 +12,6 @@ pub(crate) mod queries;
 mod queries_cost;
 mod queries_crashes;
 mod queries_scans;
+mod queries_words;
 mod recreation;
 mod size;

@@ -115,6 +115,11 @@ async fn conditions_mean_what_they_say(server: Server) {
             );
             assert_eq!(find(&class, &["status^=\"op\""], "", limit).await, ["c"]);
         }
+        let (_, cursor) = page(&class, "order=status&limit=1").await;
+        let other = format!("{}/objects?where=status%3Dopen", class.path());
+        let other = class.http.get(other + &cursor.unwrap());
+        other.send().await.problem(Code::Invalid);
+
         for condition in ["status<>open", "status==open", "status = open"] {
             let path = format!("{}/objects?where={}", class.path(), encode(condition));
             class.http.get(path).send().await.problem(Code::Invalid);

@@ -77,6 +77,41 @@ fn page_needs_one_request_for_each_log() {
     });
 }
 
+#[test]
+fn search_costs_the_same_among_ten_times_the_objects() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let manifest = index("search", &["name"]) + "words = [\"name\"]";
+        let class = Class::deploy(&server, "Person", guests::kv(), &manifest).await;
+        let put = |n: &u64| {
+            let family = if *n < PAGE { "Quigley" } else { "Lee" };
+            let name = json!({ "name": format!("{family}, Benjamín") });
+            class.object(format!("o{n}")).put(&name).send()
+        };
+        // With a rare word, two seeks for each result, and some to begin and end each partition.
+        let cost = Cost {
+            requests: 1,
+            rows: 3 * (PARTITIONS + PAGE),
+            objects: PAGE,
+        };
+        for numbers in [0..OBJECTS, OBJECTS..10 * OBJECTS] {
+            for some in numbers.collect::<Vec<_>>().chunks(50) {
+                for reply in join_all(some.iter().map(put)).await {
+                    reply.expect(201);
+                }
+            }
+            built(&class).await;
+            for text in ["benjamin%20q", "ben%20le", "b"] {
+                let search = || async {
+                    let query = format!("where=name~%3D{text}&limit={PAGE}");
+                    assert_eq!(page(&class, &query).await.0.len() as u64, PAGE);
+                };
+                costs(&server, cost, search).await;
+            }
+        }
+    });
+}
+
 /// Checks the results and the costs of a page, a count, and the query of a guest.
 async fn check_costs(server: &Server, class: &Class, logs: u64) {
     let first_page = || async {

@@ -20,8 +20,8 @@ pub(crate) struct LsArgs {
     pub(crate) class: ClassName,
     /// Only objects whose ids begin with this
     pub(crate) prefix: Option<String>,
-    /// Only objects that meet the condition, such as 'status=open', 'due<5' or 'tags@=red' (has the
-    /// element); can be repeated
+    /// Only objects that meet the condition, such as 'status=open', 'due<5', 'tags@=red' (has the
+    /// element) or 'name~=ben le' (has words that begin with these); can be repeated
     #[arg(long = "where", value_name = "CONDITION", conflicts_with = "prefix")]
     pub(crate) conditions: Vec<String>,
     /// Order by these fields, such as -due,name; a - stands for descending order

@@ -273,6 +273,10 @@ pub struct Index {
     /// `Class::stored_index`.
     #[prost(uint32, tag = "4")]
     pub state_version: u32,
+    /// Those of the fields whose words it has in place of their values, in the form of `times`.
+    /// `Feature::WordSearch`.
+    #[prost(string, repeated, tag = "5")]
+    pub words: Vec<String>,
 }
 
 /// Calls a method or function of the class at the times of a cron expression.

@@ -28,7 +28,12 @@ pub fn fit_indexes_to_state(
     let state = DeclaredState::new(state);
     for index in indexes {
         for field in index.parsed_fields() {
-            state.types_at(field.path).map_err(|mut problem| {
+            let checked = if field.is_words {
+                state.check_has_words(field.path)
+            } else {
+                state.types_at(field.path).map(drop)
+            };
+            checked.map_err(|mut problem| {
                 problem.detail = format!("index {}: {}", index.name, problem.detail);
                 problem
             })?;
@@ -97,6 +102,9 @@ impl DeclaredState {
 
     fn check_condition(&self, condition: &Condition) -> Result<(), Problem> {
         let Condition { field, value, .. } = condition;
+        if condition.is_search() {
+            return self.check_has_words(field);
+        }
         let types = self.types_at(field)?;
         let mismatch = |what: &str| {
             invalid(format!(
@@ -126,6 +134,17 @@ impl DeclaredState {
             Err(mismatch(&format!("never has the {noun} {value}"))
                 .hint("pass a value of the declared type: 5 is a number, and \"5\" is a text"))
         }
+    }
+
+    fn check_has_words(&self, path: &str) -> Result<(), Problem> {
+        let types = self.types_at(path)?;
+        let has_texts = types.allows(&["string"])
+            || (types.allows(&["array"]) && types.elements().allows(&["string"]));
+        if has_texts && !self.has_times_in(path) {
+            return Ok(());
+        }
+        let detail = format!("{path} has the type {}, which has no words", types.text());
+        Err(invalid(detail).hint("search a text, or a list of texts"))
     }
 
     fn check_order(&self, path: &str) -> Result<(), Problem> {
@@ -204,6 +223,7 @@ mod tests {
     use super::*;
     use crate::catalog::Canary;
     use crate::indexes::{ObjectQuery, parse_condition};
+    use crate::version::ClusterVersion;
 
     fn class(fields: &Value) -> Class {
         let schema = json!({ "properties": fields }).to_string();
@@ -235,6 +255,8 @@ mod tests {
     fn condition_that_can_match_is_accepted() {
         for condition in [
             "title^=5",
+            "title~=5",
+            "members~=ann",
             "members@=ann",
             "members=null",
             "members#/0=ann",
@@ -260,6 +282,8 @@ mod tests {
             ("members!=ann", "members is a list"),
             ("members@=5", "never has the number 5"),
             ("owner#/nam=ann", "no member \"nam\""),
+            ("owner~=ann", "has no words"),
+            ("votes/ann~=1", "has no words"),
             ("votes@=ann", "separate fields"),
         ] {
             let detail = check(&board(), condition).unwrap_err();
@@ -299,7 +323,7 @@ mod tests {
                 conditions: vec![parse_condition(condition).unwrap()],
                 ..ObjectQuery::default()
             };
-            query.plan(&ticket)
+            query.plan(&ticket, ClusterVersion::NEWEST)
         };
         let scan = plan("due>=2027-02-01T08:00:00").unwrap();
         assert!(scan.conditions[0].is_time);

@@ -3,10 +3,16 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::words;
 use crate::catalog::Index;
 use crate::error::{Code, Problem};
 use crate::id::{FieldKey, IndexName};
-use crate::limits::{CLASS_INDEXES_MAX, FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, INDEX_MEMBERS_MAX};
+use crate::limits::{
+    CLASS_INDEXES_MAX, FIELD_KEY_BYTES_MAX, INDEX_BEGINNINGS_MAX, INDEX_FIELDS_MAX,
+    INDEX_MEMBERS_MAX, INDEXED_VALUE_BYTES_MAX,
+};
+use crate::version::{ClusterVersion, Feature};
+use crate::wire::FieldWrite;
 
 /// Characters that end a field in a condition or an order, so that no index can have them.
 const SEPARATORS: [char; 5] = ['=', '<', '>', '^', ','];
@@ -28,16 +34,27 @@ pub struct IndexField<'a> {
     pub is_descending: bool,
     /// Its values are times: see [`super::IndexTime`].
     pub is_time: bool,
+    /// The index has its [words](super::words), and not its value.
+    pub is_words: bool,
 }
 
 impl<'a> IndexField<'a> {
-    /// Reads the written form. Any text has a meaning. It does not say whether the field has times.
+    /// Reads the written form. Any text has a meaning. It says nothing about times or words.
     pub fn parse(text: &'a str) -> Self {
         let descending = text.strip_prefix('-');
         Self {
-            path: descending.unwrap_or(text),
             is_descending: descending.is_some(),
+            ..Self::ascending(descending.unwrap_or(text))
+        }
+    }
+
+    /// The field with this path, whose plain values are in ascending order.
+    pub fn ascending(path: &'a str) -> Self {
+        Self {
+            path,
+            is_descending: false,
             is_time: false,
+            is_words: false,
         }
     }
 
@@ -58,8 +75,46 @@ impl Index {
         let fields = self.fields.iter().map(|field| IndexField::parse(field));
         fields.map(|field| IndexField {
             is_time: self.has_times_in(field.path),
+            is_words: self.words.iter().any(|path| path == field.path),
             ..field
         })
+    }
+
+    /// Checks that all hosts can store and build the index.
+    ///
+    /// # Errors
+    /// `conflict` if it needs a later version than the `active` one.
+    pub fn check_version(&self, active: ClusterVersion) -> Result<(), Problem> {
+        if self.words.is_empty() {
+            return Ok(());
+        }
+        let user = format!("`words` in the index {}", self.name);
+        active.require(Feature::WordSearch, &user)
+    }
+
+    /// Checks that the index can have a row for each beginning of a word in these writes. Otherwise
+    /// each search would have to read their texts, so that one writer could slow down all others.
+    ///
+    /// # Errors
+    /// `payload-too-large`
+    pub fn check_texts(&self, writes: &[FieldWrite]) -> Result<(), Problem> {
+        if self.words.is_empty() {
+            return Ok(());
+        }
+        for field in self.parsed_fields().filter(|field| field.is_words) {
+            let write = writes.iter().rfind(|write| write.key == field.key());
+            let content = write.and_then(|write| write.value.as_deref());
+            if words::indexed(content.unwrap_or_default(), field.pointer()).is_none() {
+                let detail = format!(
+                    "{} is too long for the index {}: a searched field may have \
+                     {INDEXED_VALUE_BYTES_MAX} bytes, and {INDEX_BEGINNINGS_MAX} distinct beginnings of words",
+                    field.path, self.name
+                );
+                let hint = "search a shorter copy of the text, or make each part an object";
+                return Err(Problem::new(Code::PayloadTooLarge, detail).hint(hint));
+            }
+        }
+        Ok(())
     }
 
     fn has_times_in(&self, path: &str) -> bool {
@@ -81,6 +136,8 @@ pub(crate) struct IndexTable {
     fields: Vec<String>,
     #[serde(default)]
     times: Vec<String>,
+    #[serde(default)]
+    words: Vec<String>,
     /// Known only to be rejected with a reason.
     unique: Option<IgnoredAny>,
 }
@@ -101,6 +158,7 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
         name,
         fields,
         times,
+        words,
         unique,
     } in tables
     {
@@ -117,10 +175,12 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
             fields,
             times,
             state_version: 0,
+            words,
         });
     }
     for index in &indexes {
         check_times(index, &indexes)
+            .and_then(|()| check_words(index))
             .map_err(|error| invalid(format!("index {}: {error}", index.name)))?;
     }
     Ok(indexes)
@@ -144,6 +204,17 @@ fn check_times(index: &Index, all: &[Index]) -> Result<(), String> {
         )),
         None => Ok(()),
     }
+}
+
+fn check_words(index: &Index) -> Result<(), String> {
+    let is_listed = |field: &IndexField<'_>| field.is_words && !field.is_time;
+    if index.parsed_fields().filter(is_listed).count() == index.words.len() {
+        return Ok(());
+    }
+    Err(
+        "`words` can only list texts that are in `fields` too, each once and without a sign"
+            .to_owned(),
+    )
 }
 
 /// Checks that an index can have these fields.
@@ -217,8 +288,7 @@ mod tests {
         let index = Index {
             name: "by-x".into(),
             fields: written,
-            times: Vec::new(),
-            state_version: 0,
+            ..Index::default()
         };
         assert_eq!(
             fields("\"status\", \"-a/b\", \"doc#/a/b\""),
@@ -299,6 +369,21 @@ mod tests {
             error.contains("index a: `times` must list \"due\""),
             "{error}"
         );
+    }
+
+    #[test]
+    fn words_are_fields_of_their_index() {
+        let index = |rest: &str| {
+            parse(&format!(
+                "[[class.index]]\nname = \"a\"\nfields = [\"n\", \"text\"]\n{rest}"
+            ))
+        };
+        let indexes = index("words = [\"text\"]").unwrap();
+        let fields = indexes[0].parsed_fields();
+        assert!(fields.map(|field| field.is_words).eq([false, true]));
+        for wrong in ["words = [\"x\"]", "words = [\"n\"]\ntimes = [\"n\"]"] {
+            assert!(index(wrong).unwrap_err().contains("can only list texts"));
+        }
     }
 
     #[test]

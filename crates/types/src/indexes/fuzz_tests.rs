@@ -7,6 +7,7 @@ use super::query::parse_condition;
 use crate::catalog::{Class, ClassSettings, Index};
 use crate::error::Code;
 use crate::limits::{FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, QUERY_CONDITIONS_MAX};
+use crate::version::ClusterVersion;
 
 /// Elements of conditions and orders in any order.
 fn text() -> impl Strategy<Value = String> {
@@ -61,9 +62,10 @@ proptest! {
         if let Ok(condition) = parse_condition(&text) {
             prop_assert!(condition.field.len() <= FIELD_KEY_BYTES_MAX && text.starts_with(&condition.field));
             prop_assert!(condition.value.trim_matches('"').len() <= INDEX_TEXT_BYTES_MAX);
-            // A prefix that is written as a JSON string loses its quotes.
-            let quoted_prefix = format!("{}^=\"{}\"", condition.field, condition.value);
-            prop_assert!(text.ends_with(&condition.value) || text == quoted_prefix);
+            // A prefix or search that is written as a JSON string loses its quotes.
+            let quoted = format!("=\"{}\"", condition.value);
+            let is_unquoted = condition.operator().takes_text() && text.ends_with(&quoted);
+            prop_assert!(text.ends_with(&condition.value) || is_unquoted);
             prop_assert!(condition.field.len() + condition.value.len() < text.len());
         }
     }
@@ -71,7 +73,7 @@ proptest! {
     #[test]
     fn accepted_query_scans_or_reads_an_index_of_the_class(query in query()) {
         let class = class();
-        match query.clone().plan(&class) {
+        match query.clone().plan(&class, ClusterVersion::NEWEST) {
             Ok(plan) => {
                 prop_assert!(plan.is_scan != class.settings.indexes.contains(&plan.index), "{:?}", plan);
                 prop_assert!(plan.conditions.len() <= QUERY_CONDITIONS_MAX);

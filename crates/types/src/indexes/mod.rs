@@ -8,6 +8,7 @@ mod fuzz_tests;
 mod object_query;
 mod query;
 mod time;
+pub mod words;
 
 pub use declared_fields::fit_indexes_to_state;
 pub use definition::IndexField;

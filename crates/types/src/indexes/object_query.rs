@@ -1,18 +1,21 @@
 //! A query for objects as clients and components write it, and its limits.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::declared_fields::{DeclaredState, check_queried_fields};
 use super::definition::is_time_field;
 use super::query::{IndexChoice, choose_index, comparing_times, parse_order};
-use crate::catalog::{Class, Index};
+use crate::catalog::Class;
 use crate::error::{Code, Problem};
 use crate::id::FieldKey;
 use crate::limits::{
     FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, QUERY_CONDITIONS_MAX, QUERY_FIELDS_MAX,
     QUERY_POSITION_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
 };
+use crate::version::{ClusterVersion, Feature};
 use crate::wire::{Condition, QueryMatch, QueryObjects};
 
 /// Length of an order: the fields of an index, each with a sign and a comma.
@@ -39,9 +42,14 @@ impl ObjectQuery {
     ///
     /// # Errors
     /// `invalid` for a malformed or oversized part, for one that does not fit the declared state of
-    /// the class, and if no index could fit.
-    pub fn plan(self, class: &Class) -> Result<QueryObjects, Problem> {
+    /// the class, and if no index could fit; `conflict` if it needs a later version than the
+    /// `active` one.
+    pub fn plan(self, class: &Class, active: ClusterVersion) -> Result<QueryObjects, Problem> {
         self.check_limits()?;
+        if self.conditions.iter().any(Condition::is_search) {
+            active.require(Feature::WordSearch, "a search for words")?;
+        }
+
         let indexes = &class.settings.indexes;
         let state = DeclaredState::new(class.state.as_ref());
         let conditions = self.conditions.into_iter().map(|condition| {
@@ -75,7 +83,7 @@ impl ObjectQuery {
         };
         if !self.after.is_empty() {
             let position = self.after.strip_suffix(&plan.order_checksum()).ok_or_else(|| {
-                invalid("the cursor is from another order, or from before a change of the class's indexes".to_owned())
+                invalid("the cursor is from another order or search, or from before a change of the class's indexes".to_owned())
                     .hint("begin the query again, without the cursor")
             })?;
             plan.after = self.after.slice(..position.len());
@@ -127,7 +135,17 @@ impl QueryObjects {
 
     fn order_checksum(&self) -> [u8; 8] {
         let order = (&self.index.fields, &self.index.times, self.is_reversed);
-        xxh3_64(serde_json::json!(order).to_string().as_bytes()).to_be_bytes()
+        let mut text = serde_json::json!(order).to_string();
+        text.push_str(&self.index.words.join(","));
+        // Other positions begin with all values that their query selects, but that of a search has
+        // only one of its words and elements.
+        if self.is_search() {
+            let conditions = self.conditions.iter();
+            let selecting = conditions.filter(|it| it.operator().selects_one_value());
+            let values: BTreeMap<_, _> = selecting.map(|it| (&it.field, &it.value)).collect();
+            text.push_str(&serde_json::json!(values).to_string());
+        }
+        xxh3_64(text.as_bytes()).to_be_bytes()
     }
 
     /// The error of a scan that exceeds its limits in a partition. The hint is the index to
@@ -143,7 +161,11 @@ impl QueryObjects {
     /// The error of a guest's query that needs a scan and does not allow one. It would work while
     /// the class is small, and then fail for all callers at once.
     pub fn scan_not_allowed(&self) -> Problem {
-        invalid("the class has no index for this query".to_owned()).hint(format!(
+        let mut detail = "the class has no index for this query".to_owned();
+        if self.is_search() {
+            detail.push_str(", with the searched field in its `words`");
+        }
+        invalid(detail).hint(format!(
             "{}\nor, if the class stays small, give the query the option `scan`",
             self.index_to_declare()
         ))
@@ -151,23 +173,26 @@ impl QueryObjects {
 
     /// A hint with the lines of the manifest that declare the index of a scan.
     fn index_to_declare(&self) -> String {
-        let Index { fields, times, .. } = &self.index;
-        let Self { class, .. } = self;
+        let Self { class, index, .. } = self;
+        let fields = &index.fields;
         if fields.is_empty() {
             return format!("give {class} any [[class.index]] in its manifest");
         }
 
-        let words = fields
+        let parts = fields
             .iter()
             .flat_map(|field| field.split(|c: char| !c.is_ascii_alphanumeric()));
-        let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-        let name = ["by", &words.join("-")].join("-").to_lowercase();
+        let parts: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
+        let verb = if self.is_search() { "search" } else { "by" };
+        let name = [verb, &parts.join("-")].join("-").to_lowercase();
         let name = crate::text::truncated(&name, SUGGESTED_NAME_BYTES_MAX);
         let name = name.trim_end_matches('-');
 
         let mut lines = format!("[[class.index]]\nname = {name:?}\nfields = {fields:?}");
-        if !times.is_empty() {
-            lines = format!("{lines}\ntimes = {times:?}");
+        for (key, paths) in [("times", &index.times), ("words", &index.words)] {
+            if !paths.is_empty() {
+                lines = format!("{lines}\n{key} = {paths:?}");
+            }
         }
         format!("add these lines to the class {class} in its manifest:\n{lines}")
     }
@@ -180,21 +205,20 @@ fn invalid(detail: String) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::ClassSettings;
+    use crate::catalog::{ClassSettings, Index};
     use crate::indexes::parse_condition;
 
     fn plan(query: ObjectQuery) -> Result<QueryObjects, String> {
         let by_due = Index {
             name: "by-due".into(),
             fields: vec!["due".into()],
-            times: Vec::new(),
-            state_version: 0,
+            ..Index::default()
         };
         let by_time = Index {
             name: "by-time".into(),
             fields: vec!["at".into()],
             times: vec!["at".into()],
-            state_version: 0,
+            ..Index::default()
         };
         let settings = ClassSettings {
             indexes: vec![by_due, by_time],
@@ -205,7 +229,9 @@ mod tests {
             settings,
             ..Class::default()
         };
-        query.plan(&class).map_err(|problem| problem.detail)
+        query
+            .plan(&class, ClusterVersion::NEWEST)
+            .map_err(|problem| problem.detail)
     }
 
     #[test]
@@ -256,7 +282,10 @@ mod tests {
         let lines = "[[class.index]]\nname = \"by-size-due\"\nfields = [\"size\", \"-due\"]";
         assert!(hint("-due").ends_with(lines), "{}", hint("-due"));
         assert!(hint("-at").ends_with("fields = [\"size\", \"-at\"]\ntimes = [\"at\"]"));
-        let all = ObjectQuery::default().plan(&Class::default()).unwrap();
+        let search = plan_of("name~=ben", "").unwrap().scan_too_large().hint;
+        assert!(search.ends_with("fields = [\"name\"]\nwords = [\"name\"]"));
+        let all = ObjectQuery::default().plan(&Class::default(), ClusterVersion::NEWEST);
+        let all = all.unwrap();
         assert!(all.scan_too_large().hint.contains("any [[class.index]]"));
     }
 

@@ -14,7 +14,8 @@ use crate::scalar::Scalar;
 use crate::wire::{Condition, ConditionOperator};
 
 /// The operators of conditions. One that begins with another one comes first.
-const OPERATORS: [(&str, ConditionOperator); 8] = [
+const OPERATORS: [(&str, ConditionOperator); 9] = [
+    ("~=", ConditionOperator::Search),
     ("@=", ConditionOperator::Has),
     ("!=", ConditionOperator::NotEqual),
     ("<=", ConditionOperator::AtMost),
@@ -57,6 +58,8 @@ impl Condition {
             "a value that is not JSON; a text needs quotes"
         } else if operator == ConditionOperator::Prefix && !is_text {
             "a prefix that is not a text"
+        } else if operator == ConditionOperator::Search && !is_text {
+            "words that are not a text"
         } else {
             return Ok(condition);
         };
@@ -65,10 +68,16 @@ impl Condition {
 
     /// The value that the field is compared with.
     pub fn scalar(&self) -> Scalar<'_> {
-        match self.operator() {
-            ConditionOperator::Prefix => Scalar::Text(self.value.as_str().into()),
-            _ => Scalar::of_field(self.value.as_bytes(), ""),
+        if self.operator().takes_text() {
+            Scalar::Text(self.value.as_str().into())
+        } else {
+            Scalar::of_field(self.value.as_bytes(), "")
         }
+    }
+
+    /// Whether it searches for words.
+    pub fn is_search(&self) -> bool {
+        self.operator() == ConditionOperator::Search
     }
 
     /// The error of a condition that compares a whole list. `subject` names the list.
@@ -88,9 +97,9 @@ impl Condition {
 /// # Errors
 /// `invalid` without an operator, or for a value that is longer than indexes compare.
 pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
-    // `!` and `@` are only operators before `=`, so the key of a field can have them.
+    // `!`, `@` and `~` are only operators before `=`, so the key of a field can have them.
     let found = text.find(['=', '<', '>', '^']).and_then(|at| {
-        let begins_earlier = text[at..].starts_with('=') && text[..at].ends_with(['!', '@']);
+        let begins_earlier = text[at..].starts_with('=') && text[..at].ends_with(['!', '@', '~']);
         let (field, rest) = text.split_at(at - usize::from(begins_earlier));
         OPERATORS
             .into_iter()
@@ -127,12 +136,18 @@ fn checked_condition(
     }
 
     let scalar = Scalar::of_field(value.as_bytes(), "");
-    check_value(value, &scalar)
-        .map_err(|fault| impossible(format!("the condition for {field} has {fault}")))?;
+    check_value(value, &scalar).map_err(|fault| {
+        let problem = impossible(format!("the condition for {field} has {fault}"));
+        match operator {
+            ConditionOperator::Search => {
+                problem.hint("search for the first 64 characters of a text")
+            }
+            _ => problem,
+        }
+    })?;
 
-    // A prefix is always a text, so the condition has it without quotes.
     let value = match scalar {
-        Scalar::Text(text) if operator == ConditionOperator::Prefix => text.into_owned(),
+        Scalar::Text(text) if operator.takes_text() => text.into_owned(),
         _ => value.to_owned(),
     };
     Ok(Condition {
@@ -169,7 +184,7 @@ fn check_value(written: &str, scalar: &Scalar<'_>) -> Result<(), String> {
 }
 
 /// Whether a condition can only mean what it is read as. Otherwise it may be in the syntax of
-/// another query language, such as `a <> 'b'`, `a~=b`, `a@>b` or `a=1 and b=2`, and would find
+/// another query language, such as `a <> 'b'`, `a*=b`, `a@>b` or `a=1 and b=2`, and would find
 /// other objects than its author meant.
 fn is_unambiguous(field: &str, value: &str) -> bool {
     const SYMBOLS: [char; 3] = ['=', '<', '>'];
@@ -195,11 +210,12 @@ fn is_unambiguous(field: &str, value: &str) -> bool {
 /// `invalid` for a prefix of a time, and for a value that is neither a time nor `null`.
 pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem> {
     let Condition { field, value, .. } = &condition;
-    if condition.operator() == ConditionOperator::Prefix {
+    if condition.operator().takes_text() {
         let hint = format!("use a range, as in {field}>=2026-12-01 and {field}<2027-01-01");
-        return Err(
-            impossible(format!("{field} has times, and ^= only compares texts")).hint(hint),
-        );
+        return Err(impossible(format!(
+            "{field} has times, and this operator only compares texts"
+        ))
+        .hint(hint));
     }
     let is_time = matches!(Scalar::of_field(value.as_bytes(), ""), Scalar::Text(text) if IndexTime::parse_or_utc(&text).is_some());
     if !is_time && value != "null" {
@@ -243,20 +259,31 @@ pub(super) fn choose_index(
     let (equal, ranged): (Vec<&Condition>, Vec<&Condition>) = conditions
         .iter()
         .partition(|condition| condition.operator().selects_one_value());
-    let equal: Vec<&str> = equal
+    let equal: Vec<IndexField<'_>> = equal
         .into_iter()
-        .map(|condition| condition.field.as_str())
+        .map(|condition| IndexField {
+            is_words: condition.is_search(),
+            ..IndexField::ascending(&condition.field)
+        })
         .collect();
     let ranged: BTreeSet<&str> = ranged
         .into_iter()
         .map(|condition| condition.field.as_str())
         .collect();
-    for (position, field) in equal.iter().enumerate() {
-        if equal[..position].contains(field) || ranged.contains(field) {
+    for (position, IndexField { path, .. }) in equal.iter().enumerate() {
+        if equal[..position].iter().any(|it| it.path == *path) || ranged.contains(path) {
             return Err(impossible(format!(
-                "{field} has a condition with = or `has`, and another one"
-            )));
+                "{path} has a condition with =, `has` or `search`, and another one"
+            ))
+            .hint("give the field one such condition; one search can have several words"));
         }
+    }
+    if let Some(searched) = equal.iter().find(|it| it.is_words && is_in(order, it.path)) {
+        let path = searched.path;
+        return Err(impossible(format!(
+            "{path} is searched, so it cannot order the objects"
+        ))
+        .hint("store a copy of the text in another field of the index, and order by that"));
     }
     if ranged.len() > 1 {
         let fields = ranged.into_iter().collect::<Vec<_>>().join(" and ");
@@ -268,15 +295,11 @@ pub(super) fn choose_index(
     let mut order: Vec<IndexField<'_>> = order
         .iter()
         .copied()
-        .filter(|field| !equal.contains(&field.path))
+        .filter(|field| !is_in(&equal, field.path))
         .collect();
     if let Some(&path) = ranged.first() {
         match order.first() {
-            None => order.push(IndexField {
-                path,
-                is_descending: false,
-                is_time: false,
-            }),
+            None => order.push(IndexField::ascending(path)),
             Some(first) if first.path == path => {}
             Some(_) => {
                 return Err(impossible(format!(
@@ -309,20 +332,16 @@ pub(super) fn choose_index(
 /// class has grown.
 fn needed_index(
     indexes: &[Index],
-    equal: &[&str],
+    equal: &[IndexField<'_>],
     order: &[IndexField<'_>],
 ) -> Result<Index, Problem> {
-    let equal = equal.iter().map(|path| IndexField {
-        path,
-        is_descending: false,
-        is_time: false,
-    });
     let mut index = Index::default();
     for IndexField {
         path,
         is_descending,
+        is_words,
         ..
-    } in equal.chain(order.iter().copied())
+    } in equal.iter().chain(order).copied()
     {
         if path.starts_with('-') {
             return Err(impossible(format!(
@@ -335,6 +354,9 @@ fn needed_index(
         if is_time_field(indexes, path) {
             index.times.push(path.to_owned());
         }
+        if is_words {
+            index.words.push(path.to_owned());
+        }
     }
     if !index.fields.is_empty() {
         check_fields(&index.fields)
@@ -344,7 +366,7 @@ fn needed_index(
 }
 
 /// Whether a query reads the index from its end; `None` if the index does not fit.
-fn is_reversed(index: &Index, equal: &[&str], order: &[IndexField<'_>]) -> Option<bool> {
+fn is_reversed(index: &Index, equal: &[IndexField<'_>], order: &[IndexField<'_>]) -> Option<bool> {
     let fields: Vec<IndexField<'_>> = index.parsed_fields().collect();
     let (first, rest) = fields.split_at_checked(equal.len())?;
     let sorted = rest.get(..order.len())?;
@@ -355,8 +377,16 @@ fn is_reversed(index: &Index, equal: &[&str], order: &[IndexField<'_>]) -> Optio
     let is_sorted = sorted.iter().zip(order).all(|(own, wanted)| {
         own.path == wanted.path && (own.is_descending != wanted.is_descending) == is_reversed
     });
-    let fits = is_sorted && first.iter().all(|field| equal.contains(&field.path));
+    let is_selected = |own: &IndexField<'_>| {
+        let mut equal = equal.iter();
+        equal.any(|wanted| (wanted.path, wanted.is_words) == (own.path, own.is_words))
+    };
+    let fits = is_sorted && first.iter().all(is_selected) && !sorted.iter().any(|it| it.is_words);
     fits.then_some(is_reversed)
+}
+
+fn is_in(fields: &[IndexField<'_>], path: &str) -> bool {
+    fields.iter().any(|field| field.path == path)
 }
 
 fn impossible(detail: String) -> Problem {
@@ -380,6 +410,9 @@ mod tests {
             ("name=Ann Lee", "name", ConditionOperator::Equal, "Ann Lee"),
             ("a@b@=c@d", "a@b", ConditionOperator::Has, "c@d"),
             ("due>1", "due", ConditionOperator::Greater, "1"),
+            ("name~=ben le", "name", ConditionOperator::Search, "ben le"),
+            ("name~=\"a=b \"", "name", ConditionOperator::Search, "a=b "),
+            ("name~=12", "name", ConditionOperator::Search, "12"),
         ] {
             let expected = Condition {
                 field: field.into(),
@@ -400,7 +433,7 @@ mod tests {
             "a!==b",
             "a = b",
             "a= 1",
-            "a~=b",
+            "a*=b",
             "a=~b",
             "a='b'",
             "a=[1]",
@@ -454,13 +487,16 @@ mod tests {
         let index = |name: &str, fields: &[&str]| Index {
             name: name.into(),
             fields: fields.iter().copied().map(str::to_owned).collect(),
-            times: Vec::new(),
-            state_version: 0,
+            ..Index::default()
         };
         let indexes = [
             index("status", &["status", "due", "-size"]),
             index("owner", &["owner", "status"]),
             index("due", &["-due"]),
+            Index {
+                words: vec!["text".into()],
+                ..index("text", &["team", "text", "due"])
+            },
         ];
         let conditions: Vec<_> = conditions
             .iter()
@@ -498,6 +534,9 @@ mod tests {
             (&["due>1"], "", "-due"),
             (&[], "-due", "due"),
             (&[], "", "status"),
+            (&["text~=a", "team=b"], "-due", "-text"),
+            (&["text~=a", "team@=b", "due>1"], "", "text"),
+            (&["team=b"], "", "text"),
         ] {
             assert_eq!(choose(conditions, order), chosen, "{conditions:?} {order}");
         }
@@ -512,6 +551,9 @@ mod tests {
             "scan [status due size]"
         );
         assert_eq!(choose(&[], "size,-due"), "scan [size -due]");
+        assert_eq!(choose(&["status~=a"], ""), "scan [status]");
+        assert_eq!(choose(&["team=a", "text=b"], ""), "scan [team text]");
+        assert_eq!(choose(&["team=a"], "text"), "scan [team text]");
     }
 
     #[test]
@@ -535,11 +577,12 @@ mod tests {
     fn query_without_a_single_range_is_rejected() {
         assert!(
             choose(&["a=1", "a=2"], "")
-                .contains("a has a condition with = or `has`, and another one")
+                .contains("a has a condition with =, `has` or `search`, and another one")
         );
         assert!(choose(&["a>1", "a=2"], "").contains("and another one"));
         assert!(choose(&["a@=1", "b@=2"], "").contains("one condition with `has`"));
         assert!(choose(&["a>1", "b>2"], "").contains("a and b have ranges"));
+        assert!(choose(&["a~=x"], "a").contains("cannot order"));
         assert!(choose(&["a>1"], "b").contains("the order must begin with it"));
     }
 }

@@ -50,6 +50,13 @@ pub struct QueryObjects {
     pub class_id: ClassId,
 }
 
+impl QueryObjects {
+    /// Whether a condition searches for words.
+    pub fn is_search(&self) -> bool {
+        self.conditions.iter().any(Condition::is_search)
+    }
+}
+
 /// Compares a field of an object with a value.
 #[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
 pub struct Condition {
@@ -88,13 +95,21 @@ pub enum ConditionOperator {
     NotEqual = 6,
     /// The field is a list with this element.
     Has = 7,
+    /// Each word of the value begins a word of the field: see [`crate::indexes::words`].
+    /// `Feature::WordSearch`.
+    Search = 8,
 }
 
 impl ConditionOperator {
     /// Whether the matching rows of an index all have the same value in the field, so that the next
     /// field orders them.
     pub fn selects_one_value(self) -> bool {
-        matches!(self, Self::Equal | Self::Has)
+        matches!(self, Self::Equal | Self::Has | Self::Search)
+    }
+
+    /// Whether its value is always a text, which a [`Condition`] then has without quotes.
+    pub fn takes_text(self) -> bool {
+        matches!(self, Self::Prefix | Self::Search)
     }
 }
 

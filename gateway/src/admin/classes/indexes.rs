@@ -30,6 +30,9 @@ pub struct IndexDocument {
     /// Those of the fields that it compares as times; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<String>,
+    /// Those of the fields whose words it has, for searches; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub words: Vec<String>,
     pub state: IndexState,
 }
 
@@ -67,6 +70,7 @@ pub(super) async fn describe_indexes(
             name: index.name.clone(),
             fields: index.fields.clone(),
             times: index.times.clone(),
+            words: index.words.clone(),
             state,
         });
     }

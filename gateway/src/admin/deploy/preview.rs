@@ -107,6 +107,7 @@ fn settings(class: &Class) -> Settings {
     for index in &settings.indexes {
         let mut text = index.fields.join(", ");
         text.extend(list(&index.times).map(|times| format!("; times: {times}")));
+        text.extend(list(&index.words).map(|words| format!("; words: {words}")));
         texts.insert(format!("index {}", index.name), text);
     }
     for schedule in &settings.schedules {
@@ -289,7 +290,7 @@ mod tests {
             name: "by-status".to_owned(),
             fields: vec!["status".to_owned(), "-due".to_owned()],
             times: vec!["due".to_owned()],
-            state_version: 0,
+            ..Index::default()
         };
         let after = ClassSettings {
             indexes: vec![index],

@@ -141,6 +141,12 @@ fn authorize(
     context
         .caller
         .limit_deployment(&class.name, &mut settings)?;
+
+    // Here, because a host of an older release would ignore what it does not know.
+    let active = context.state.catalog().version();
+    for index in &settings.indexes {
+        index.check_version(active)?;
+    }
     Ok(ClassDeployment {
         class: class.name.to_string(),
         digest: class.digest,

@@ -21,8 +21,8 @@ use crate::operations::query::{ObjectCount, count_objects, find, next_cursor, po
 #[into_params(parameter_in = Query)]
 pub(crate) struct WhereParam {
     /// Only objects that meet all these conditions: a field, one of `=`, `!=`, `<`, `<=`, `>`,
-    /// `>=`, `^=` (begins with) and `@=` (has the element), and a value. A class with many objects
-    /// needs an index for them.
+    /// `>=`, `^=` (begins with), `@=` (has the element) and `~=` (has words that begin with these),
+    /// and a value. A class with many objects needs an index for them.
     #[serde(default, rename = "where")]
     #[param(example = json!(["status=open"]))]
     conditions: Vec<String>,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use oprc_types::catalog::{ClassDeclaration, Declarations, Method};
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_types::version::{ClusterVersion, Feature};
 use oprc_types::wit_types::NamedItems;
 use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
@@ -39,6 +40,13 @@ pub(crate) const OTHER_WIT_HINT: &str = "if it was built for a later release, up
      again with the SDK or WIT of the hosts' release: `oprc update-sdk` or `oprc wit`";
 /// Methods that an error lists.
 const LISTED_METHODS_MAX: usize = 50;
+
+/// Each function that has `@since` in the WIT: how the name of its interface begins, its own name,
+/// and its feature.
+const LATER_IMPORTS: &[(&str, &str, Feature)] = &[
+    ("oprc:odgm/objects@", "search", Feature::WordSearch),
+    ("oprc:odgm/objects@", "count-search", Feature::WordSearch),
+];
 
 /// How the names of supported imports begin. The linker checks names, versions and types. This list
 /// only serves for a clear error.
@@ -112,6 +120,33 @@ pub(crate) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     let hint = "supported are WASI 0.2 and 0.3 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
                 version 0.1 of oprc:odgm, oprc:net and oprc:primitives";
     Err(invalid(detail).hint(hint))
+}
+
+/// Checks that the `active` version has the functions that a component imports.
+///
+/// # Errors
+/// `conflict` with the first function that it lacks.
+pub(crate) fn check_import_versions(
+    component: &Component,
+    engine: &Engine,
+    active: ClusterVersion,
+) -> Result<(), Problem> {
+    let ty = component.component_type();
+    for (name, import) in ty.imports(engine) {
+        let ComponentItem::ComponentInstance(instance) = import.ty else {
+            continue;
+        };
+        for (interface, function, feature) in LATER_IMPORTS {
+            if name.starts_with(interface) && instance.get_export(engine, function).is_some() {
+                let user = format!("a component that imports `{function}` of {name}");
+                active.require(*feature, &user).map_err(|problem| {
+                    let hint = format!("{}; until then, build with the old SDK", problem.hint);
+                    problem.hint(hint)
+                })?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether an import is an interface of types, which needs nothing of the host. A world imports
@@ -278,7 +313,7 @@ impl ComponentInterface {
             .hint("export either the handler or functions of your own")),
             (None, None) => Err(invalid("the component exports no callable function")
                 .hint(
-                    "export functions in the world or in an interface of your own, oprc:odgm/handler@0.1.0, or \
+                    "export functions in the world or in an interface of your own, oprc:odgm/handler@0.1.1, or \
                      wasi:http/incoming-handler@0.2.0",
                 )),
         }
@@ -337,7 +372,7 @@ fn is_toolchain_export(name: &str, instance: &ComponentInstance, engine: &Engine
 
 /// Returns the index of `invoke`. The type check rejects another interface of the same name.
 fn find_handler(component: &Component, name: &str) -> Result<ComponentExportIndex, Problem> {
-    let wrong = || wrong_interface(name, "oprc:odgm@0.1.0");
+    let wrong = || wrong_interface(name, "oprc:odgm@0.1.1");
     let found = find_function(component, name, "invoke").filter(|(func, _)| !func.async_());
     let (func, index) = found.ok_or_else(wrong)?;
     let signature = convert_signature("invoke", &func, LoadPurpose::Deployment)?;
@@ -397,3 +432,19 @@ fn wrong_interface(name: &str, package: &str) -> Problem {
 
 #[cfg(test)]
 mod fuzz_tests;
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::WIT_PACKAGE;
+
+    use super::*;
+
+    #[test]
+    fn each_function_of_a_later_release_has_a_feature() {
+        let lines = || WIT_PACKAGE.lines().map(str::trim);
+        let pairs = lines().zip(lines().skip(1));
+        let marked = pairs.filter(|(line, _)| line.starts_with("@since"));
+        let functions = marked.filter_map(|(_, item)| Some(item.split_once(": func")?.0));
+        assert!(functions.eq(LATER_IMPORTS.iter().map(|(_, function, _)| *function)));
+    }
+}

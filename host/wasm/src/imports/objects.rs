@@ -19,6 +19,9 @@ use crate::journal::Answer;
 /// The result of a nested call. The guest gets the inner error; the outer one ends the turn.
 type CallResult = Result<Result<Vec<u8>, objects::Error>>;
 
+/// Fields, each with the text whose words it must have.
+type SearchedWords = Vec<(String, String)>;
+
 impl objects::Host for StoreData {
     async fn get(&mut self, object: ObjectRef, name: String) -> Result<Option<Vec<u8>>> {
         let operation = "objects.get";
@@ -60,12 +63,22 @@ impl objects::Host for StoreData {
     }
 
     async fn find(&mut self, class_name: String, query: Query, limit: u32) -> Result<FoundPage> {
+        self.search(class_name, Vec::new(), query, limit).await
+    }
+
+    async fn search(
+        &mut self,
+        class_name: String,
+        words: SearchedWords,
+        query: Query,
+        limit: u32,
+    ) -> Result<FoundPage> {
         let operation = "objects.find";
         let class = class(&class_name, operation)?;
         let limit = page_limit(limit, operation)?;
         let may_scan = query.scan;
         let query = ObjectQuery {
-            conditions: conditions(query.conditions, operation)?,
+            conditions: conditions(query.conditions, words, operation)?,
             order: query.order,
             fields: query.fields,
             after: query.after.unwrap_or_default().into(),
@@ -92,9 +105,20 @@ impl objects::Host for StoreData {
         wanted: Vec<objects::Condition>,
         may_scan: bool,
     ) -> Result<u64> {
+        self.count_search(class_name, Vec::new(), wanted, may_scan)
+            .await
+    }
+
+    async fn count_search(
+        &mut self,
+        class_name: String,
+        words: SearchedWords,
+        wanted: Vec<objects::Condition>,
+        may_scan: bool,
+    ) -> Result<u64> {
         let operation = "objects.count";
         let class = class(&class_name, operation)?;
-        let conditions = conditions(wanted, operation)?;
+        let conditions = conditions(wanted, words, operation)?;
         let read = ObjectRead::Count {
             conditions,
             may_scan,
@@ -186,9 +210,13 @@ fn guest_error(problem: Problem) -> objects::Error {
     })
 }
 
-fn conditions(wanted: Vec<objects::Condition>, operation: &str) -> Result<Vec<Condition>, Problem> {
-    if wanted.len() > QUERY_CONDITIONS_MAX {
-        let count = wanted.len();
+fn conditions(
+    wanted: Vec<objects::Condition>,
+    words: SearchedWords,
+    operation: &str,
+) -> Result<Vec<Condition>, Problem> {
+    let count = wanted.len() + words.len();
+    if count > QUERY_CONDITIONS_MAX {
         return Err(misuse(
             operation,
             format!("the query has {count} conditions; {QUERY_CONDITIONS_MAX} are allowed"),
@@ -206,9 +234,13 @@ fn conditions(wanted: Vec<objects::Condition>, operation: &str) -> Result<Vec<Co
             Operator::Has => ConditionOperator::Has,
         };
         Condition::from_json(&condition.field, operator, &condition.value)
-            .map_err(|problem| misuse(operation, problem.detail))
     };
-    wanted.into_iter().map(checked).collect()
+    let searches = words.into_iter().map(|(field, text)| {
+        let json = serde_json::Value::from(text).to_string();
+        Condition::from_json(&field, ConditionOperator::Search, &json)
+    });
+    let all: Result<_, Problem> = wanted.into_iter().map(checked).chain(searches).collect();
+    all.map_err(|problem| misuse(operation, problem.detail))
 }
 
 fn found_object(found: QueryMatch) -> objects::FoundObject {

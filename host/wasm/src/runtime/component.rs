@@ -11,6 +11,7 @@ use oprc_types::access::{Team, admits_no_users};
 use oprc_types::catalog::{ClassSettings, Method, MethodKind, StateShape, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::PayloadForm;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -25,7 +26,7 @@ use crate::engine_config::{initial_bytes_of, slots_of};
 use crate::error::{busy, error_chain, invalid};
 use crate::exports::{
     ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, OTHER_WIT_HINT,
-    StateExport, check_imports, names, unknown_method,
+    StateExport, check_import_versions, check_imports, names, unknown_method,
 };
 use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
@@ -132,6 +133,14 @@ impl LoadedComponent {
         })?;
         self.exports
             .add_described(export, &output.payload.unwrap_or_default(), purpose)
+    }
+
+    /// Checks that all hosts of a cluster with the `active` version can link the component.
+    ///
+    /// # Errors
+    /// `conflict` if it imports a function of a later version.
+    pub fn check_version(&self, active: ClusterVersion) -> Result<(), Problem> {
+        check_import_versions(self.pre.component(), &self.engine, active)
     }
 
     /// Adds what the component declares about `class` to its `settings`. Returns its methods in

@@ -246,11 +246,13 @@ pub(crate) mod objects {
         turns::call(class, None, function, payload)
     }
 
-    pub(crate) fn find(class: &str, _: &Query, _limit: u32) -> FoundPage {
+    type Words = [(String, String)];
+
+    pub(crate) fn search(class: &str, _: &Words, _: &Query, _limit: u32) -> FoundPage {
         refuse(&format!("query the objects of {class}"))
     }
 
-    pub(crate) fn count(class: &str, _: &[Condition], _scan: bool) -> u64 {
+    pub(crate) fn count_search(class: &str, _: &Words, _: &[Condition], _scan: bool) -> u64 {
         refuse(&format!("query the objects of {class}"))
     }
 }

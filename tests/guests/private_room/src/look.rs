@@ -49,7 +49,11 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
             context::propagate(subject);
             unreachable!("the turn has ended")
         }
-        "find" => {
+        "find" | "search" => {
+            let (words, conditions) = match way {
+                "search" => (vec![("title".into(), subject.into())], Vec::new()),
+                _ => (Vec::new(), conditions),
+            };
             let query = Query {
                 conditions,
                 order: String::new(),
@@ -57,8 +61,8 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
                 after: None,
                 scan: true,
             };
-            let found = objects::find(class, &query, 10).items.into_iter();
-            Ok(found.map(|found| found.id).collect())
+            let found = objects::search(class, &words, &query, 10).items;
+            Ok(found.into_iter().map(|found| found.id).collect())
         }
         "count" => Ok(objects::count(class, &conditions, true).to_string()),
         "list" => Ok(objects::list(class, "", "", 10).items.len().to_string()),

@@ -22,3 +22,8 @@ class Board:
     @readonly
     def count_with(self, key: str, element: str) -> int:
         return count(Board, where={key: {"has": element}}, scan=True)
+
+    @readonly
+    def search(self, text: str) -> list[int]:
+        where = {"members": {"search": text}}
+        return [len(find(Board, where=where).items), count(Board, where=where)]

@@ -16,5 +16,6 @@ def test_queries_take_values_and_are_checked_against_the_state(oprc: TestServer)
 
     assert board.budgets_of("ann", low) == [high, middle]
     assert board.count_with("members", "ann") == 3
+    assert board.search("BO án") == [3, 3]
     with pytest.raises(CallError, match='no field "member"'):
         board.count_with("member", "ann")

@@ -128,6 +128,13 @@ impl Item {
         Self::query().filter(is_low).find(100).ids()
     }
 
+    /// The items with these words in their names, and their number.
+    #[public]
+    pub fn named(words: String) -> (Vec<String>, u64) {
+        let query = Self::query().filter(Self::FIELDS.name.search(&words));
+        (query.find(100).ids(), query.count())
+    }
+
     /// Orders pieces, and waits for them for three days.
     #[public]
     pub fn replenish(flow: &Flow<Self>, count: u32) -> Result<u32, StepError> {

@@ -22,6 +22,13 @@ export class Board {
   }
 
   /** @readonly */
+  search(text: string) {
+    const where = { members: { search: text } };
+    const { items } = find(Board, { where, order: { budget: "desc" } });
+    return [count(Board, { where }), ...items.map(({ id }) => id)];
+  }
+
+  /** @readonly */
   countEqual(field: string, value: string) {
     return count("Board", { where: { [field]: value }, scan: true });
   }

@@ -107,6 +107,7 @@ test("queries take values, and are checked against the state", async () => {
 
   const boards = ["c", "b"].map((id) => ({ id, isDated: true }));
   expect(await board().boardsOf("ann", large + 1n)).toEqual({ total: 2, boards });
+  expect(await board().search("BO án")).toEqual([2, "c", "b"]);
   expect(await board().countEqual("due", at.toISOString())).toBe(4);
   await expect(board().countDue("never")).rejects.toThrow(
     '[[class.index]]\nname = "by-due"\nfields = ["due"]',

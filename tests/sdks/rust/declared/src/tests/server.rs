@@ -46,6 +46,14 @@ fn query_sees_the_initial_values() {
 }
 
 #[test]
+fn search_finds_words() {
+    let (ann, id) = (TestServer::shared().as_user("ann"), unique_id());
+    ann.at::<Item>(&id).create("Crème fraîche".to_owned());
+    let found = ann.functions::<Item>().named("FRAI creme".to_owned());
+    assert_eq!(found, (vec![id], 1));
+}
+
+#[test]
 fn workflow_changes_its_object_in_steps() {
     let (server, id) = (TestServer::shared(), unique_id());
     let replenishing = server.workflow::<Item>(&id).replenish(5);

@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs cli-reference fixture formats deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test lint fmt dist bench bench-compare docs cli-reference fixture formats deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -14,6 +14,7 @@ help:
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
 	@echo 'make simulate       run 10,000 simulated clusters with random faults'
 	@echo 'make soak           run all kinds of work in one cluster for an hour, among random faults (OPRC_SOAK_SECONDS=300)'
+	@echo 'make upgrade-test   upgrade a cluster of the last release under that load, go back, and finalise'
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: archive, npm packages, wheels, crate, content of the container image'
 	@echo 'make guests         build the guest examples into target/guests/'
@@ -68,6 +69,9 @@ simulate: setup
 
 soak:
 	@scripts/soak
+
+upgrade-test:
+	@scripts/upgrade-test
 
 lint: setup
 	@scripts/lint

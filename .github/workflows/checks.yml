@@ -63,6 +63,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The upgrade test builds the last release from its commit.
+          fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
           node-version: 24
@@ -85,7 +87,7 @@ jobs:
         run: make ci
       # With the settings of .ci/run, whose dependencies are in the cache.
       - if: github.event_name == 'schedule' || inputs.all-tests
-        run: make test-all proto-check
+        run: make test-all proto-check upgrade-test
         env:
           CARGO_INCREMENTAL: "0"
           CARGO_PROFILE_DEV_CODEGEN_UNITS: "1"

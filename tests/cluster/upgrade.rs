@@ -1,5 +1,5 @@
 //! A cluster is upgraded under load, with the steps of `docs/operate/upgrades.md`, and no call
-//! fails. The program plays both releases.
+//! fails. The program plays both releases; `soak/upgrade.rs` has the real one.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -19,17 +19,19 @@ const PATIENCE: Duration = Duration::from_mins(2);
 const LEADER_SEARCH: Duration = Duration::from_secs(5);
 
 /// The releases of an upgrade, by the newest version that they support.
-const OLD: ClusterVersion = ClusterVersion::NEWEST;
-const NEW: ClusterVersion = ClusterVersion(OLD.0 + 1);
+const OLD: ClusterVersion = ClusterVersion::OLDEST;
+const NEW: ClusterVersion = ClusterVersion::NEWEST;
 
 #[test]
 #[ignore = "merge: it restarts hosts eight times"]
 fn upgrade_goes_back_and_forth_without_a_failed_call() {
     run(async {
-        let cluster = Plan::of(3).gateways(2).start().await;
+        let old: &str = OLD.to_string().leak();
+        let old_host = |plan: Plan, host| plan.host_env(host, NEWEST_VARIABLE, old);
+        let cluster = (0..3).fold(Plan::of(3).gateways(2), old_host).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
-        // Clients use only this one, so the other one can be replaced at any time.
-        replace_gateway(&cluster, 0, NEW).await;
+        // Clients use only the other one, so this one can be replaced at any time.
+        replace_gateway(&cluster, 1, OLD).await;
         let counters = Counters::open(&cluster).await;
         let ledger = Ledger::open(&cluster).await.deadline_ms(DEADLINE_MS);
         let keyed_load = counters.load();
@@ -54,6 +56,10 @@ fn upgrade_goes_back_and_forth_without_a_failed_call() {
         let refusal = finalize(&cluster).await.fails(1);
         assert!(refusal.contains("a connected gateway"), "{refusal}");
         assert_eq!(stored_versions(&cluster), [OLD; 3]);
+        for reply in use_search(&counters.class).await {
+            let hint = reply.expect(409).json()["hint"].to_string();
+            assert!(hint.contains("oprc cluster finalize"), "{hint}");
+        }
 
         // This host learns of the new version only from the others, after its start.
         replace_gateway(&cluster, 1, NEW).await;
@@ -66,6 +72,9 @@ fn upgrade_goes_back_and_forth_without_a_failed_call() {
         assert_old_host_is_refused(&cluster, 2, "supports only up to").await;
         start(&cluster, 2, NEW).await;
         assert_eq!(stored_versions(&cluster), [NEW; 3]);
+        for reply in use_search(&counters.class).await {
+            reply.ok();
+        }
 
         stop(&cluster, 0).await;
         assert_old_host_is_refused(&cluster, 0, "the data directory").await;
@@ -80,6 +89,21 @@ fn upgrade_goes_back_and_forth_without_a_failed_call() {
         counters.check_failures(&ledger);
         assert_old_gateway_is_refused(&cluster).await;
     });
+}
+
+/// Uses the feature of the new version in each way: in an index, a component and a query.
+async fn use_search(beside: &Class) -> [Reply; 3] {
+    let class = Class {
+        name: "Searched".into(),
+        ..beside.clone()
+    };
+    let index = "[[class.index]]\nname = 'a'\nfields = ['n']\nwords = ['n']";
+    let search = format!("{}/objects?where=n~%3Da", beside.path());
+    [
+        class.redeploy(guests::kv(), index).await,
+        class.redeploy(guests::private_room(), "").await,
+        beside.http.get(search).send().await,
+    ]
 }
 
 async fn finalize(cluster: &Cluster) -> Cli {
@@ -104,7 +128,8 @@ async fn assert_old_host_is_refused(cluster: &Cluster, host: usize, reason: &str
 
 async fn assert_old_gateway_is_refused(cluster: &Cluster) {
     assert!(cluster.terminate(Party::Gateway(1)).await.success());
-    cluster.start_gateway(1).await;
+    let env = [(NEWEST_VARIABLE, &*OLD.to_string())];
+    cluster.start_gateway_with(1, &env).await;
     eventually("the gateway logs the remedy", || async {
         let log = cluster.log(Party::Gateway(1));
         log.contains("use a newer release").then_some(())

@@ -57,6 +57,7 @@ pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     plan: Plan,
+    program: Mutex<PathBuf>,
     // before the links and directories that they use: fields are dropped in this order
     processes: Mutex<Processes>,
     links: Links,
@@ -106,12 +107,25 @@ impl Cluster {
             .for_each(|party| links.add(party));
         let secret = SecretFile::new(dir.path());
         Self(Arc::new(Inner {
+            program: Mutex::new(plan.program.clone().unwrap_or_else(oprc)),
             plan,
             processes: Mutex::default(),
             links,
             secret,
             dir,
         }))
+    }
+
+    /// Uses this `oprc` for the processes that start from now on, and for client commands.
+    ///
+    /// # Panics
+    /// If another thread has panicked here.
+    pub fn install(&self, program: &Path) {
+        program.clone_into(&mut self.0.program.lock().expect("no holder panics"));
+    }
+
+    fn program(&self) -> PathBuf {
+        self.0.program.lock().expect("no holder panics").clone()
     }
 
     /// Starts the router unless it runs.
@@ -216,7 +230,7 @@ impl Cluster {
                 links.namespace(party),
                 &env,
                 &party.name(),
-                &oprc(),
+                &self.program(),
                 &args,
                 &log,
             ));
@@ -432,7 +446,7 @@ impl Cluster {
         let url = format!("http://{}", self.0.links.http(Party::Gateway(0)));
         let mut env = vec![("OPRC_SERVER", url.as_str())];
         env.extend(self.0.plan.token.as_deref().map(|key| ("OPRC_KEY", key)));
-        Cli::run(args, self.0.dir.path(), &env, None).await
+        Cli::run_program(&self.program(), args, self.0.dir.path(), &env, None).await
     }
 
     /// The environment of a worker that joins `party`, with the token of the plan.

@@ -1,5 +1,6 @@
 //! The processes of a test cluster and their settings. [`Plan::start`] starts them.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::links::Protocol;
@@ -30,6 +31,8 @@ pub struct Plan {
     /// Variables in the environments of all processes.
     pub(crate) env: Vec<(&'static str, &'static str)>,
     pub(crate) token: Option<String>,
+    /// `None` is the program under test.
+    pub(crate) program: Option<PathBuf>,
 }
 
 impl Plan {
@@ -52,6 +55,15 @@ impl Plan {
             host_env: Vec::new(),
             env: Vec::new(),
             token: None,
+            program: None,
+        }
+    }
+
+    /// Starts with another `oprc` than the one under test: see [`crate::Cluster::install`].
+    pub fn program(self, program: PathBuf) -> Self {
+        Self {
+            program: Some(program),
+            ..self
         }
     }
 

@@ -187,11 +187,17 @@ fn built(folder: &str) -> Bytes {
     };
     let make = || {
         let name = folder.rsplit('/').next().unwrap_or(folder);
-        let mut script = as_user(root().join("scripts/guests"));
+        let mut script = as_user(source().join("scripts/guests"));
         script.arg(folder);
-        output_of(script, &root().join(format!("target/guests/{name}.wasm")))
+        output_of(script, &source().join(format!("target/guests/{name}.wasm")))
     };
     guest.get_or_init(make).clone()
+}
+
+/// The tree with the source and the SDKs of the guests: this repository, unless
+/// `OPRC_GUEST_SOURCE` names a copy of an earlier release.
+pub fn source() -> PathBuf {
+    env::var_os("OPRC_GUEST_SOURCE").map_or_else(|| root().to_owned(), PathBuf::from)
 }
 
 /// The counter built by `cargo component`.

@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use crate::Reply;
+use crate::{Reply, load_balancer};
 
 /// No response arrived. The request may or may not have taken effect.
 #[derive(Debug)]
@@ -316,9 +316,13 @@ impl Call {
         let request = request
             .body(Full::new(self.body))
             .unwrap_or_else(|error| panic!("{what}: {error}"));
-        let answer =
-            tokio::time::timeout(ANSWER_PATIENCE, self.http.exchange(request, &what)).await;
-        answer.unwrap_or_else(|_| panic!("{what}: no answer in {ANSWER_PATIENCE:?}"))
+
+        let stand_in = load_balancer::stand_in(self.http.address(), &what);
+        let http = stand_in.map_or(self.http, Http::at);
+        let answer = tokio::time::timeout(ANSWER_PATIENCE, http.exchange(request, &what)).await;
+        let answer = answer.unwrap_or_else(|_| panic!("{what}: no answer in {ANSWER_PATIENCE:?}"));
+        load_balancer::record(&what, &answer);
+        answer
     }
 
     /// Sends the request, and returns the response with any status.

@@ -14,6 +14,7 @@ mod notes;
 mod sagas;
 mod sampler;
 mod timers;
+mod upgrade;
 mod workloads;
 
 use std::fs;
@@ -39,8 +40,8 @@ fn everything_at_once() {
 
     run(Box::pin(async {
         let secrets = tempfile::tempdir().unwrap();
-        let cluster = start_cluster(secrets.path()).await;
-        let output = Output::create(&cluster);
+        let cluster = plan(secrets.path()).await.cuttable().start().await;
+        let output = Output::create(&cluster, "soak");
         let mut soak = Soak {
             rng: seed::rng("soak"),
             workloads: Workloads::open(&cluster).await,
@@ -75,8 +76,8 @@ fn everything_at_once() {
     }));
 }
 
-/// Starts a cluster that authenticates its clients. Its root key is in the folder `secrets`.
-async fn start_cluster(secrets: &Path) -> Cluster {
+/// Plans a cluster that authenticates its clients. Its root key is in the folder `secrets`.
+async fn plan(secrets: &Path) -> Plan {
     let token = Cli::run(&["key", "token"], secrets, &[], None).await.ok();
     let file = secrets.join("root");
     write_secret(&file, &token);
@@ -84,11 +85,8 @@ async fn start_cluster(secrets: &Path) -> Cluster {
     Plan::of(HOSTS)
         .gateways(GATEWAYS)
         .quic()
-        .cuttable()
         .gateway_args(&["--auth", "--root-key-file", file.to_str().unwrap()])
         .token(token.trim())
-        .start()
-        .await
 }
 
 struct Soak {
@@ -153,10 +151,10 @@ struct Output {
 }
 
 impl Output {
-    fn create(cluster: &Cluster) -> Self {
-        let folder = root().join("target/soak");
+    fn create(cluster: &Cluster, name: &str) -> Self {
+        let folder = root().join("target").join(name);
         fs::create_dir_all(&folder).unwrap();
-        println!("curves and logs go to {}", folder.display());
+        println!("results and logs go to {}", folder.display());
         Self {
             cluster: cluster.clone(),
             folder,

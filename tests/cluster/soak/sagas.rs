@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ const TASK_PAUSE: Duration = Duration::from_secs(2);
 const SIGNAL_TIMEOUT_MS: u32 = 3_600_000;
 /// A turn outlasts the freeze of its host, so no call has a reason to fail.
 const LIMITS: &str = "limits.wall_ms = 30000";
+const LASTING_ORDER: &str = "lasting-order";
 /// The modes of successive tasks, each with the beginning of its reply.
 const TASKS: [(&str, &str); 3] = [
     ("ok", "job:ok:done"),
@@ -75,6 +77,24 @@ impl Saga {
         answer(&request).await.ok();
     }
 
+    /// Deploys the first edition as this repository's SDK builds it, whatever [`guests::source`].
+    pub(super) async fn deploy_rebuilt(&self) {
+        let name = match self.language {
+            "Rust" => "saga",
+            "TypeScript" => "saga-ts-v1",
+            _ => "saga-python-v1",
+        };
+        let component = built_in(root(), name);
+        assert_ne!(component, self.editions[0], "{name} has the same SDK");
+        let request = self.class.upload(component, Some(&self.manifest));
+        answer(&request).await.ok();
+    }
+
+    /// Starts the workflow that waits through any number of rounds, until [`Order::ship`].
+    pub(super) async fn waiting_order(&self) -> Order {
+        Order::place_as(self.class.object(LASTING_ORDER), "ok").await
+    }
+
     /// Adds the clients of a round to `load`. Workflows and tasks use the gateway that fails.
     pub(super) async fn start_clients(
         &self,
@@ -99,9 +119,14 @@ impl Saga {
 
 fn built_editions(language: &str) -> [Bytes; 2] {
     ["v1", "v2"].map(|edition| {
-        let path = root().join(format!("target/guests/saga-{language}-{edition}.wasm"));
-        fs::read(path).expect("scripts/soak has built it").into()
+        let name = format!("saga-{language}-{edition}");
+        built_in(&guests::source(), &name)
     })
+}
+
+fn built_in(tree: &Path, name: &str) -> Bytes {
+    let path = tree.join(format!("target/guests/{name}.wasm"));
+    fs::read(path).expect("scripts/sagas has built it").into()
 }
 
 /// The clients of one language in one round.
@@ -134,7 +159,8 @@ impl SagaClients {
         check_replies(&self.worker, self.tasks.count()).await;
 
         for filter in ["kind=workflow", "kind=task", "state=dead-letter"] {
-            let left = self.worker.class.work(filter).await;
+            let mut left = self.worker.class.work(filter).await;
+            left.retain(|work| work["object"] != LASTING_ORDER);
             assert!(left.is_empty(), "{}: {left:?}", self.language);
         }
         println!(
@@ -155,7 +181,7 @@ impl SagaClients {
 }
 
 /// A run of the workflow `checkout`, with objects of its own.
-struct Order {
+pub(super) struct Order {
     object: Object,
     stock: Object,
     /// The path of the invocation.
@@ -166,8 +192,11 @@ impl Order {
     /// Starts the workflow with this mode of its task, and waits until it has called the stock. An
     /// earlier signal could find no workflow.
     async fn place(class: &Class, mode: &str) -> Self {
-        let object = class.object(unique("order"));
-        let stock = class.object(unique("stock"));
+        Self::place_as(class.object(unique("order")), mode).await
+    }
+
+    async fn place_as(object: Object, mode: &str) -> Self {
+        let stock = object.class.object(unique("stock"));
         let arguments = json!([stock.id, mode, SIGNAL_TIMEOUT_MS]);
         let accepted = call(&object, "checkout", arguments).await.expect(202);
         log_of(&stock, 1).await;
@@ -179,7 +208,7 @@ impl Order {
     }
 
     /// Sends the signal with which the workflow succeeds.
-    async fn ship(&self) {
+    pub(super) async fn ship(&self) {
         let parcel = unique("parcel");
         call(&self.object, "notify", json!(["shipped", parcel])).await;
         let result = format!("1:done:{parcel}:v");

@@ -6,6 +6,7 @@
 //!
 //! `docs/internals/compatibility.md` says which changes need a new version.
 
+use std::cell::Cell;
 use std::fmt;
 use std::sync::LazyLock;
 
@@ -14,6 +15,11 @@ use crate::error::{Code, Problem};
 /// In development builds, this variable replaces [`ClusterVersion::NEWEST`], so that one program
 /// can play several releases.
 pub const NEWEST_VARIABLE: &str = "OPRC_TEST_NEWEST_VERSION";
+
+thread_local! {
+    /// See [`ClusterVersion::simulate_newest`].
+    static SIMULATED: Cell<Option<u8>> = const { Cell::new(None) };
+}
 
 /// The version of everything that hosts store, replicate and send, and of the rules by which they
 /// apply it. Log entries have one byte for it.
@@ -32,11 +38,16 @@ impl ClusterVersion {
             LazyLock::new(|| std::env::var(NEWEST_VARIABLE).ok()?.parse().ok());
 
         let played = if cfg!(debug_assertions) {
-            *PLAYED
+            SIMULATED.get().or(*PLAYED)
         } else {
             None
         };
         played.map_or(Self::NEWEST, |number| Self(number.into()))
+    }
+
+    /// Like [`NEWEST_VARIABLE`], but for this thread, on which the simulator runs its hosts.
+    pub fn simulate_newest(self) {
+        SIMULATED.set(u8::try_from(self.0).ok());
     }
 
     /// Whether this process can use the formats and rules of the version.

@@ -11,6 +11,7 @@ use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Targ
 use oprc_odgm::{JoinConfig, Odgm, OdgmConfig};
 use oprc_types::catalog::CatalogView;
 use oprc_types::id::{NodeId, PartitionId};
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{Answer, Op};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -50,10 +51,12 @@ pub(crate) struct Gateway {
 }
 
 impl Cluster {
-    /// Founds a cluster with two gateways, and deploys the class in `guest_dir`.
+    /// Founds a cluster with two gateways, and deploys the class in `guest_dir`. The hosts have a
+    /// program whose newest version is `release`; gateways and later hosts have the newest one.
     pub(crate) fn start(
         world: World,
         hosts: u32,
+        release: ClusterVersion,
         config: &OdgmConfig,
         grid: Option<NamedGrid>,
         guest_dir: &Path,
@@ -73,6 +76,9 @@ impl Cluster {
                 grid.label_host(number, &mut config);
             }
             cluster.add_host(JoinConfig::Expect(hosts), config);
+        }
+        for machine in &mut cluster.world.machines {
+            machine.release = release;
         }
         cluster.add_gateway();
         cluster.add_gateway();

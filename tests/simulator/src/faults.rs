@@ -6,7 +6,8 @@ use oprc_mesh::cluster_client::Target;
 use oprc_odgm::JoinConfig;
 use oprc_types::catalog::NodeState;
 use oprc_types::id::GroupId;
-use oprc_types::wire::{Op, SetHost, SplitGroup};
+use oprc_types::version::ClusterVersion;
+use oprc_types::wire::{Finalize, Op, SetHost, SplitGroup};
 use rand::seq::IndexedRandom as _;
 use rand::{random_bool, random_range};
 
@@ -200,6 +201,35 @@ pub(crate) fn split_group(cluster: &mut Cluster) {
         tracing::info!(group = group.0, "splitting a group");
         change_catalog(cluster, Op::SplitGroup(SplitGroup { group, partitions }));
     }
+}
+
+/// Restarts some hosts with the newest release, and a few with the first one. Once all have the
+/// newest one, it begins to finalise, and returns `true`: no host may go back after that.
+pub(crate) fn advance_upgrade(cluster: &mut Cluster) -> bool {
+    let is_new = |cluster: &Cluster, host: MachineId| {
+        cluster.world.machines[host].release == ClusterVersion::NEWEST
+    };
+    if hosts(cluster).into_iter().all(|host| is_new(cluster, host)) {
+        tracing::info!("finalising");
+        change_catalog(cluster, Op::Finalize(Finalize {}));
+        return true;
+    }
+
+    for host in hosts(cluster) {
+        let (chance, release) = if is_new(cluster, host) {
+            (0.1, ClusterVersion::OLDEST)
+        } else {
+            (0.8, ClusterVersion::NEWEST)
+        };
+        if random_bool(chance) {
+            tracing::info!(host, %release, "installing a release");
+            cluster.crash(host, false);
+            cluster.world.machines[host].release = release;
+            heal(cluster, host, None);
+            cluster.run_for(random_time(200, 3_000));
+        }
+    }
+    false
 }
 
 /// Begins to deploy the second edition of the class. Its operator gives up after some seconds.

@@ -3,7 +3,7 @@
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
 //!    If its disk hangs, another host restarts, and must join within [`REJOIN_MAX`].
 //! 2. Any hosts get any faults, also all at once, while hosts are replaced, groups are split, a
-//!    selector changes and new code is deployed. Only safety is required.
+//!    selector changes, new code is deployed and the cluster is upgraded. Only safety is required.
 //! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right
 //!    effects. Nested calls must work again, and leaders must stay.
 //! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call
@@ -17,6 +17,7 @@ use std::time::Duration;
 use oprc_odgm::OdgmConfig;
 use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::id::GroupId;
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{Health, Severity};
 use rand::{random_bool, random_range};
 
@@ -47,7 +48,7 @@ pub(crate) struct Summary {
     pub(crate) failover: Duration,
     /// The messages that the busiest host sends in a second without calls.
     pub(crate) idle_messages: u64,
-    /// What the workflows and the grid have gone through.
+    /// What the workflows, the grid and the cluster have gone through.
     pub(crate) situations: Vec<String>,
 }
 
@@ -75,7 +76,9 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     let world = World::default();
     world.network.lock().latency = latency;
     let grid = (matches!(hosts, 4 | 5) && random_bool(0.7)).then(NamedGrid::random);
-    let cluster = Cluster::start(world, hosts, &config, grid, guest_dir);
+    let release = pick(&[ClusterVersion::OLDEST, ClusterVersion::NEWEST]);
+    let cluster = Cluster::start(world, hosts, release, &config, grid, guest_dir);
+    assert_eq!(cluster.catalog().version(), release);
     let mut scenario = Scenario {
         cluster,
         workload: Workload::default(),
@@ -90,7 +93,9 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     let events = random_range(2..8);
     // Half of the runs have no second deployment.
     let deployment = random_range(0..2 * events);
+    let mut is_final = release == ClusterVersion::NEWEST;
     for event in 0..events {
+        is_final = is_final || faults::advance_upgrade(&mut scenario.cluster);
         if event == deployment || random_bool(0.4) {
             scenario.begin_workflow();
         }
@@ -112,6 +117,9 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
         .is_some_and(|grid| grids::has_moved(&grid.selector))
     {
         situations.push("grid-moved".to_owned());
+    }
+    if catalog.version() > release {
+        situations.push("finalised".to_owned());
     }
     let trace = scenario.cluster.world.network.lock().trace();
     Summary {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use oprc_types::version::ClusterVersion;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, advance, sleep_until};
@@ -32,6 +33,8 @@ pub(crate) struct World {
 pub(crate) struct Machine {
     pub(crate) disk: Disk,
     pub(crate) clock_ahead_ms: i64,
+    /// The newest version of its program. Change it only while it has no process.
+    pub(crate) release: ClusterVersion,
     process: Option<Runtime>,
     is_paused: bool,
     /// Names the machine in the log.
@@ -44,6 +47,7 @@ impl World {
         self.machines.push(Machine {
             disk: Disk::Healthy,
             clock_ahead_ms: 0,
+            release: ClusterVersion::NEWEST,
             process: None,
             is_paused: false,
             span: tracing::error_span!("machine", id),
@@ -121,6 +125,7 @@ impl World {
                 }
                 sleep_until(clock::instant(end)).await;
             };
+            machine.release.simulate_newest();
             machine.disk.mount(|| {
                 clock::follow_runtime(machine.clock_ahead_ms, || process.block_on(slice));
             });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 /// What some runs must go through. Those with a slash are the obstacle of an order and its result.
-const SITUATIONS: [&str; 12] = [
+const SITUATIONS: [&str; 13] = [
     "nothing/shipped",
     "nothing/refunded:cancelled",
     "sold-out/refunded:function-error",
@@ -18,6 +18,7 @@ const SITUATIONS: [&str; 12] = [
     "patched",
     "looped",
     "grid-moved",
+    "finalised",
 ];
 
 /// Returns the report of each run, which includes the hash of its trace. Fails if a run does.

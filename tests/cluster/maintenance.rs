@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use oprc_tests::{Cluster, ClusterStatus, Party, within};
+use oprc_types::version::ClusterVersion;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::Value;
@@ -140,4 +141,19 @@ pub(crate) async fn check_replicas(cluster: &Cluster) {
         (verified.code == 0).then_some(())
     })
     .await;
+}
+
+/// Waits until `oprc cluster check-upgrade` succeeds with these flags.
+pub(crate) async fn wait_until_upgradable(cluster: &Cluster, flags: &[&str]) {
+    let args = [&["cluster", "check-upgrade"], flags].concat();
+    within(PATIENCE, "`check-upgrade` succeeds", || async {
+        (cluster.cli(&args).await.code == 0).then_some(())
+    })
+    .await;
+}
+
+/// The cluster version in the data directory of a host.
+pub(crate) fn stored_version(cluster: &Cluster, host: usize) -> ClusterVersion {
+    let text = std::fs::read_to_string(cluster.data_dir(host).join("format"));
+    ClusterVersion(text.unwrap().trim().parse().unwrap())
 }

@@ -11,6 +11,8 @@ use oprc_tests::{
 use oprc_types::version::{ClusterVersion, NEWEST_VARIABLE};
 use serde_json::json;
 
+use crate::maintenance::{stored_version, wait_until_upgradable};
+
 const CLIENTS: usize = 4;
 /// What takes longer on a busy machine is no failure.
 const DEADLINE_MS: u64 = 60_000;
@@ -42,8 +44,7 @@ fn upgrade_goes_back_and_forth_without_a_failed_call() {
             (cluster.cli(&["backup", "create", "backups"]).await.code == 0).then_some(())
         })
         .await;
-        let check = ["cluster", "check-upgrade", "--backups", "backups"];
-        wait_for_check(&cluster, &check).await;
+        wait_until_upgradable(&cluster, &["--backups", "backups"]).await;
 
         for (host, release) in [(0, NEW), (1, NEW), (2, NEW), (1, OLD)] {
             restart(&cluster, host, release, &counters).await;
@@ -112,10 +113,7 @@ async fn finalize(cluster: &Cluster) -> Cli {
 
 /// The versions in the data directories.
 fn stored_versions(cluster: &Cluster) -> [ClusterVersion; 3] {
-    [0, 1, 2].map(|host| {
-        let text = std::fs::read_to_string(cluster.data_dir(host).join("format"));
-        ClusterVersion(text.unwrap().trim().parse().unwrap())
-    })
+    [0, 1, 2].map(|host| stored_version(cluster, host))
 }
 
 async fn assert_old_host_is_refused(cluster: &Cluster, host: usize, reason: &str) {
@@ -145,15 +143,6 @@ async fn replace_gateway(cluster: &Cluster, number: usize, release: ClusterVersi
     cluster.ready().await;
 }
 
-async fn wait_for_check(cluster: &Cluster, args: &[&str]) {
-    within(
-        PATIENCE,
-        "`oprc cluster check-upgrade` succeeds",
-        || async { (cluster.cli(args).await.code == 0).then_some(()) },
-    )
-    .await;
-}
-
 /// Restarts a host. Calls are answered while it is stopped, and after it is back.
 async fn restart(cluster: &Cluster, host: usize, release: ClusterVersion, counters: &Counters) {
     stop(cluster, host).await;
@@ -164,7 +153,7 @@ async fn restart(cluster: &Cluster, host: usize, release: ClusterVersion, counte
     .await;
     counters.progress().await;
     start(cluster, host, release).await;
-    wait_for_check(cluster, &["cluster", "check-upgrade"]).await;
+    wait_until_upgradable(cluster, &[]).await;
 }
 
 async fn stop(cluster: &Cluster, host: usize) {

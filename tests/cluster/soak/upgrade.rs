@@ -21,7 +21,9 @@ use super::incidents::{GATEWAYS, HOSTS, Operator};
 use super::sagas::{Order, Saga};
 use super::workloads::{Round, Workloads};
 use super::{Output, plan};
-use crate::maintenance::{LogSplit, check_replicas, drain_and_return, settled};
+use crate::maintenance::{
+    LogSplit, check_replicas, drain_and_return, settled, stored_version, wait_until_upgradable,
+};
 use crate::snapshot_transfer::fill;
 
 /// One gateway goes before the hosts and one after them, so each release calls the other.
@@ -48,7 +50,7 @@ fn last_release_is_upgraded_without_a_failed_call() {
         let plan = plan(secrets.path()).await.program(old.clone());
         let cluster = plan.start().await;
         let _output = Output::create(&cluster, "upgrade-test");
-        let old_version = stored_version(&cluster);
+        let old_version = stored_version(&cluster, 0);
         let workloads = Workloads::open(&cluster).await;
         let people = People::open(&cluster).await;
         let mut operator = Operator::new(&cluster);
@@ -86,7 +88,7 @@ fn last_release_is_upgraded_without_a_failed_call() {
         }
 
         let mut round = workloads.start(&mut upgrade.rng).await;
-        assert_eq!(stored_version(&cluster), old_version);
+        assert_eq!(stored_version(&cluster, 0), old_version);
         people.finalize_and_search(&cluster).await;
         upgrade.check_step("finalised", &round).await;
         round.stop_and_check().await;
@@ -101,7 +103,7 @@ fn last_release_is_upgraded_without_a_failed_call() {
         }
         cluster.install(&new);
         operator.restore().await;
-        assert_eq!(stored_version(&cluster), old_version);
+        assert_eq!(stored_version(&cluster, 0), old_version);
         first.check_restored(&before, &after).await;
         people.finalize_and_search(&cluster).await;
         join_all(waiting.iter().map(Order::ship)).await;
@@ -203,7 +205,7 @@ impl Upgrade {
 }
 
 async fn replace_host(cluster: &Cluster, host: usize) {
-    wait_until_healthy(cluster).await;
+    wait_until_upgradable(cluster, &[]).await;
     assert!(cluster.terminate(Party::Host(host)).await.success());
     cluster.start_host(host).await;
     let health = cluster.health(host);
@@ -213,19 +215,6 @@ async fn replace_host(cluster: &Cluster, host: usize) {
     })
     .await;
     settled(cluster).await;
-}
-
-async fn wait_until_healthy(cluster: &Cluster) {
-    within(PATIENCE, "`check-upgrade` succeeds", || async {
-        (cluster.cli(&["cluster", "check-upgrade"]).await.code == 0).then_some(())
-    })
-    .await;
-}
-
-/// The version in the data directory of the first host.
-fn stored_version(cluster: &Cluster) -> ClusterVersion {
-    let text = std::fs::read_to_string(cluster.data_dir(0).join("format"));
-    ClusterVersion(text.unwrap().trim().parse().unwrap())
 }
 
 async fn check_is_refused(cluster: &Cluster, old: &Path) {
@@ -251,7 +240,7 @@ impl People {
 
     /// The first release lacks the search, so both requests are refused until it is finalised.
     async fn finalize_and_search(&self, cluster: &Cluster) {
-        if stored_version(cluster) == ClusterVersion::OLDEST {
+        if stored_version(cluster, 0) == ClusterVersion::OLDEST {
             for refusal in [self.add_index().await, self.search().await] {
                 let hint = refusal.expect(409).json()["hint"].to_string();
                 assert!(hint.contains("oprc cluster finalize"), "{hint}");

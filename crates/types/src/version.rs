@@ -30,7 +30,7 @@ impl ClusterVersion {
     /// The version of the first release. Unreleased builds have used the lower numbers.
     pub const OLDEST: Self = Self(31);
     /// The version of the newest [`Feature`].
-    pub const NEWEST: Self = Self(32);
+    pub const NEWEST: Self = Self(33);
 
     /// The newest version that this process supports: see [`NEWEST_VARIABLE`].
     pub fn newest() -> Self {

@@ -27,7 +27,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions accept no writes, because most of their hosts are unreachable or unhealthy"
-          description: "`oprc status` shows the lost hosts. Start them again, or see docs/operate/lost-hosts.md."
+          description: "`oprc status` shows the lost hosts. Start them again, or see docs/operate/emergencies.md#recover-from-lost-hosts."
 
       # A host that restarts within this time causes no alert.
       - alert: OprcNoSpareHost

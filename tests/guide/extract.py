@@ -15,6 +15,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 CONTEXTS = tomllib.loads(Path(__file__).with_name("contexts.toml").read_text())
+# The pages on experimental interfaces, whose details are beside their code.
+EXPERIMENTAL = [
+    ROOT / "docs/reference/experimental.md",
+    ROOT / "gateway/src/zenoh_api/README.md",
+    ROOT / "sdk/python/WORKERS.md",
+]
 
 
 def blocks(page: Path, language: str) -> list[str]:
@@ -32,7 +38,7 @@ def modules(language: str) -> dict[str, str]:
     """Returns the source of each page with snippets, by the name of its module."""
     contexts = dict(CONTEXTS[language])
     sources = {}
-    for page in sorted([*ROOT.glob("docs/build/*.md"), *ROOT.glob("docs/call/*.md")]):
+    for page in sorted([*ROOT.glob("docs/build/*.md"), *ROOT.glob("docs/call/*.md"), *EXPERIMENTAL]):
         if snippets := blocks(page, language):
             name = f"{page.parent.name}-{page.stem}"
             sources[name.replace("-", "_")] = fill(contexts.pop(name, ""), snippets)

@@ -1,4 +1,4 @@
-"""Reads and writes state through a gateway, with the keys of docs/call/zenoh-clients.md.
+"""Reads and writes state through a gateway, with the keys of gateway/src/zenoh_api/README.md.
 
 A gateway knows nothing of runs, so each write has three steps:
 

@@ -1,4 +1,4 @@
-"""One run of a function or task, as in docs/reference/worker-protocol.md.
+"""One run of a function or task, as in host/src/workers/README.md.
 
 A run is a lease. It is held from the reply to `take` until the host accepts its end, refuses a
 request, or stays unreachable. From then on, each use of it raises `RunEnded`.

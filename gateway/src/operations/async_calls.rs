@@ -117,7 +117,8 @@ async fn read_state(
     let operation = |revision| {
         let wait = wait_until.saturating_duration_since(Instant::now());
         ReadInvocation {
-            wait_ms: wait.as_millis() as u64,
+            // Rounded up, so that the response never leaves before the end of the wait.
+            wait_ms: wait.as_nanos().div_ceil(1_000_000) as u64,
             ..read_request(id, revision)
         }
     };

@@ -1,6 +1,5 @@
-//! With `--default-consistency linearizable`, a read needs a majority: a leader that has just lost
-//! it does not answer by its lease, in any protocol and also for a method that could write but does
-//! not.
+//! By default, a read needs a majority. A leader that has just lost its majority does not answer by
+//! its lease, also for a method that could write but does not.
 
 use oprc_tests::{Class, Party, Plan, guests, run};
 use serde_json::json;
@@ -10,8 +9,7 @@ use tokio::task::JoinSet;
 #[ignore = "slow"]
 fn isolated_leader_answers_no_read_by_its_lease() {
     run(async {
-        let args = ["--default-consistency", "linearizable"];
-        let cluster = Plan::of(3).cuttable().gateway_args(&args).start().await;
+        let cluster = Plan::of(3).cuttable().start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class =
             Class::deploy(&cluster, "Sure", guests::prober(), "readonly = [\"value\"]").await;

@@ -54,7 +54,7 @@ impl Consistency {
     /// The query of the URL.
     pub fn query(self) -> &'static str {
         match self {
-            Self::Lease => "",
+            Self::Lease => "?consistency=lease",
             Self::Linearizable => "?consistency=linearizable",
             Self::Stale => "?consistency=stale",
         }

@@ -201,7 +201,7 @@ pub(crate) struct RequestArgs {
     #[arg(long, value_name = "NETWORK", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
     /// Consistency of requests that name none
-    #[arg(long, value_name = "CONSISTENCY", default_value = "lease")]
+    #[arg(long, value_name = "CONSISTENCY", default_value = "linearizable")]
     pub(crate) default_consistency: DefaultConsistency,
 }
 

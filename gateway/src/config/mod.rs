@@ -112,7 +112,7 @@ impl Default for GatewayConfig {
                 ..RateLimits::default()
             },
             trusted_proxies: TrustedProxies::default(),
-            default_consistency: Consistency::Lease,
+            default_consistency: Consistency::Linearizable,
             concurrency_max: 1_024,
             connections_max: 16_384,
             // each stream can occupy a connection, and some must remain for calls

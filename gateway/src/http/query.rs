@@ -100,7 +100,7 @@ pub(crate) fn check(pairs: &[(String, String)], known: &[QueryParameter]) -> Res
 pub(crate) struct ConsistencyParam {
     /// `lease` and `linearizable` include every acknowledged write; only `linearizable` does not
     /// depend on clocks. With `stale`, any replica responds, possibly with older data. The
-    /// gateway's configuration has the default, usually `lease`.
+    /// gateway's configuration has the default, usually `linearizable`.
     #[param(inline)]
     consistency: Option<ConsistencyName>,
 }

@@ -39,7 +39,7 @@ pub(crate) async fn submit(
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
     let operation = |revision| Submit {
-        invoke: request.invoke(&method, None, Consistency::Lease, revision),
+        invoke: request.invoke(&method, None, Consistency::Linearizable, revision),
     };
     let target = Target::Invocation(class, object, id);
     let answer = context.call(target, Idempotency::Idempotent, operation);

@@ -36,12 +36,10 @@ impl MethodAddress<'_> {
     /// Checks that the call may have this consistency.
     ///
     /// # Errors
-    /// `invalid` for a function with another consistency than `lease`: functions read no object.
+    /// `invalid` for a function with the consistency `stale`: a function has no object of its own.
     pub(crate) fn check_consistency(&self, consistency: Option<Consistency>) -> Result<()> {
-        if self.object.is_none()
-            && consistency.is_some_and(|consistency| consistency != Consistency::Lease)
-        {
-            return Err(ApiError::invalid("a call of a function has no consistency")
+        if self.object.is_none() && consistency == Some(Consistency::Stale) {
+            return Err(ApiError::invalid("a call of a function cannot be stale")
                 .hint("omit the parameter consistency, or call a method of an object"));
         }
         Ok(())
@@ -120,7 +118,7 @@ impl MethodAddress<'_> {
             })
         };
         match context.state.consistency(asked) {
-            Consistency::Stale if needs_authorization() => Consistency::Lease,
+            Consistency::Stale if needs_authorization() => Consistency::Linearizable,
             consistency => consistency,
         }
     }
@@ -266,7 +264,7 @@ impl InvocationRequest<'_> {
         };
         self.send(
             &method,
-            is_stale.then_some(Consistency::Lease),
+            is_stale.then_some(Consistency::Linearizable),
             payer,
             complete,
         )

@@ -51,7 +51,7 @@ async fn consistency_is_forwarded_and_staleness_is_returned() {
             .collect()
     };
     for (query, consistency) in [
-        ("", Consistency::Lease),
+        ("", Consistency::Linearizable),
         ("?consistency=lease", Consistency::Lease),
         ("?consistency=linearizable", Consistency::Linearizable),
         ("?consistency=stale", Consistency::Stale),
@@ -67,7 +67,7 @@ async fn consistency_is_forwarded_and_staleness_is_returned() {
 
 #[tokio::test]
 async fn configured_consistency_applies_to_requests_that_name_none() {
-    let default_consistency = Consistency::Linearizable;
+    let default_consistency = Consistency::Lease;
     let server = start_with(GatewayConfig {
         default_consistency,
         ..GatewayConfig::default()
@@ -75,8 +75,8 @@ async fn configured_consistency_applies_to_requests_that_name_none() {
     .await;
     server.host.put_object("Counter", "alice", &[("k", b"1")]);
     for (query, consistency) in [
-        ("", Consistency::Linearizable),
-        ("?consistency=lease", Consistency::Lease),
+        ("", Consistency::Lease),
+        ("?consistency=linearizable", Consistency::Linearizable),
     ] {
         let reads = READS
             .iter()
@@ -91,7 +91,7 @@ async fn configured_consistency_applies_to_requests_that_name_none() {
         .send()
         .await
         .unwrap();
-    assert_eq!(requested(&server).0, Consistency::Linearizable);
+    assert_eq!(requested(&server).0, Consistency::Lease);
     // functions and asynchronous calls have no consistency, so the default does not matter
     text(server.post("/classes/Counter/functions/echo", "1"), 200).await;
     let later = server.post(ECHO, "1").header("prefer", "respond-async");

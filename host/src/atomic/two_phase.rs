@@ -55,7 +55,7 @@ pub(crate) async fn prepare(
 
     if reads_only {
         for (mut turn, _) in objects {
-            if !is_current(&turn.snapshot, &mut turn.ticket, Consistency::Lease).await? {
+            if !is_current(&turn.snapshot, &mut turn.ticket, Consistency::Linearizable).await? {
                 return Err(lost_branch());
             }
         }

@@ -56,7 +56,9 @@ pub(crate) async fn read_events(
     };
     if read.wait_ms == 0 {
         // The reader concludes from this page that there are no further events.
-        partition.confirm_leadership(Consistency::Lease).await?;
+        partition
+            .confirm_leadership(Consistency::Linearizable)
+            .await?;
         let stored = timeout_at(deadline, partition.await_stored_events());
         stored.await.map_err(|_| no_replica(None))?;
     }
@@ -134,7 +136,9 @@ async fn next_page(
 /// # Errors
 /// `not-leader` if another host leads the partition, which may have newer events.
 async fn is_from_lost_history(partition: &Partition, seq: u64) -> Result<bool, Problem> {
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     Ok(seq > *partition.follow_events().borrow())
 }
 

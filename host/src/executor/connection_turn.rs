@@ -35,7 +35,9 @@ pub(super) async fn has_ended(
 
     // An admission need not change the object's version, so no fence would show a missed one.
     let partition = &snapshot.location.partition;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     is_missing()
 }
 

@@ -89,7 +89,7 @@ async fn read_snapshot(
     let consistency = match call.invoke.consistency() {
         // A stale replica could admit a caller whose access has ended.
         Consistency::Stale if call.authorization(&class.class.settings).is_some() => {
-            Consistency::Lease
+            Consistency::Linearizable
         }
         asked => asked,
     };
@@ -146,7 +146,7 @@ async fn run_as_turn(
         ..call.invoke.clone()
     };
     if invoke.consistency() == Consistency::Stale {
-        invoke.set_consistency(Consistency::Lease);
+        invoke.set_consistency(Consistency::Linearizable);
     }
     let call = MethodCall {
         invoke: &invoke,

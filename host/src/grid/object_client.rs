@@ -231,8 +231,13 @@ impl ObjectClient {
         drop(catalog);
 
         if let Some(partition) = self.odgm.partition(partition_id) {
-            let confirmed =
-                confirm_object_read(&partition, class_id, object, Consistency::Lease, until);
+            let confirmed = confirm_object_read(
+                &partition,
+                class_id,
+                object,
+                Consistency::Linearizable,
+                until,
+            );
             if is_confirmed(confirmed.await)? {
                 let reader = partition.object_snapshot(class_id, object)?;
                 let Some(head) = reader.head(class_id, object)? else {
@@ -247,7 +252,7 @@ impl ObjectClient {
             class: class.as_str().to_owned(),
             object: object.as_str().to_owned(),
             key: key.as_str().to_owned(),
-            consistency: Consistency::Lease as i32,
+            consistency: Consistency::Linearizable as i32,
             revision,
             class_id,
         };
@@ -285,7 +290,7 @@ impl ObjectClient {
                 prefix: range.prefix.clone(),
                 after,
                 limit,
-                consistency: Consistency::Lease as i32,
+                consistency: Consistency::Linearizable as i32,
                 revision,
                 class_id,
             };
@@ -315,7 +320,11 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
         if let Some(partition) = self.odgm.partition(list.partition)
-            && is_confirmed(partition.confirm_leadership(Consistency::Lease).await)?
+            && is_confirmed(
+                partition
+                    .confirm_leadership(Consistency::Linearizable)
+                    .await,
+            )?
         {
             let reader = partition.snapshot();
             let limit = list.limit as usize;
@@ -413,7 +422,7 @@ impl ObjectClient {
         }
 
         let plan = QueryObjects {
-            consistency: Consistency::Lease as i32,
+            consistency: Consistency::Linearizable as i32,
             revision: known.revision,
             class_id: known.id,
             ..plan

@@ -133,7 +133,7 @@ impl ObjectAccess for FunctionAccess {
                 prefix: range.prefix,
                 after: range.after,
                 limit: range.limit as u32,
-                consistency: Consistency::Lease as i32,
+                consistency: Consistency::Linearizable as i32,
                 revision: revision(&client, &class, class_id)?,
                 class_id,
             };
@@ -175,7 +175,7 @@ impl ObjectAccess for FunctionAccess {
                 class_id,
                 // All attempts have this id, so the write takes effect once.
                 invocation: Uuid::now_v7().to_string(),
-                consistency: Consistency::Lease as i32,
+                consistency: Consistency::Linearizable as i32,
                 // The class itself writes, as in a turn.
                 force: true,
                 ..WriteObject::default()

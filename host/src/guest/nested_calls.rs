@@ -17,7 +17,7 @@ use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::loose_names;
 use oprc_types::text::SharedText;
-use oprc_types::wire::{Admission, Invoke, Invoked, PayloadForm, WaitingCaller};
+use oprc_types::wire::{Admission, Consistency, Invoke, Invoked, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
@@ -217,6 +217,7 @@ impl CallingRun<'_> {
             claims: self.call.claims.clone(),
             headers,
             readonly: Some(readonly),
+            consistency: Consistency::Linearizable as i32,
             revision: class.revision,
             class_id: class.id,
             keyed: self.call.has_lasting_key,

@@ -11,7 +11,7 @@ use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassSettings, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId, PartitionId};
-use oprc_types::wire::{Invoke, Invoked, Outcome, PayloadForm, TurnEffects};
+use oprc_types::wire::{Consistency, Invoke, Invoked, Outcome, PayloadForm, TurnEffects};
 use tokio::time::Instant;
 
 use super::object_deletion::{delete_marked, is_late_workflow};
@@ -599,6 +599,7 @@ fn call_of(message: &Message, invocation: String) -> Invoke {
         payload,
         form,
         invocation: invocation.into(),
+        consistency: Consistency::Linearizable as i32,
         ..Invoke::default()
     }
 }

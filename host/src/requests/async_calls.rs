@@ -64,7 +64,9 @@ pub(crate) async fn submit(
         .ok_or_else(|| Problem::new(Code::Invalid, "an asynchronous call needs an id"))?;
     let location = InvocationLocation::find(turns, &class, object.as_ref(), &invoke.invocation)?;
     let partition = &location.partition;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     let earlier = || -> Result<_, Problem> {
         let mut found = location.read(running, key.fingerprint(), key_mismatch)?;
         if let Some(invocation) = &mut found {
@@ -262,7 +264,9 @@ pub(crate) async fn read_invocation(
     let until = deadline.min(Instant::now() + Duration::from_millis(read.wait_ms));
     let read_now = || async {
         let partition = &location.partition;
-        partition.confirm_leadership(Consistency::Lease).await?;
+        partition
+            .confirm_leadership(Consistency::Linearizable)
+            .await?;
         let other_call = |_: &str| not_found("another call has used its key since");
         let found = location.read(running, &read.fingerprint, other_call)?;
         found.ok_or_else(|| not_found("it never existed, or its result has expired"))
@@ -300,7 +304,7 @@ async fn check_cancellation(
 ) -> Result<(), Problem> {
     location
         .partition
-        .confirm_leadership(Consistency::Lease)
+        .confirm_leadership(Consistency::Linearizable)
         .await?;
     let pending = location.key.pending(&location.partition)?;
     let Some(pending) = pending.filter(|it| it.fingerprint.starts_with(&read.fingerprint)) else {
@@ -333,6 +337,7 @@ async fn check_cancellation(
         claims: user.claims.clone(),
         admission: user.admission,
         is_from_outside: true,
+        consistency: Consistency::Linearizable as i32,
         ..Invoke::default()
     };
     authorize(turns, &class, &object, &method, &invoke, deadline).await
@@ -359,7 +364,9 @@ pub(super) async fn cancel(
 ) -> Result<(), Problem> {
     let InvocationLocation { partition, key, .. } = location;
 
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     let pending = key.pending(partition)?;
     let is_same = |stored: &[u8]| !fingerprint.is_empty() && stored.starts_with(fingerprint);
     let Some(pending) =

@@ -55,7 +55,9 @@ pub(super) async fn led_partition(
     partition_id: PartitionId,
 ) -> Result<Arc<Partition>, Problem> {
     let partition = turns.locator.partition(partition_id)?;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     Ok(partition)
 }
 

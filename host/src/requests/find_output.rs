@@ -23,7 +23,9 @@ pub(crate) async fn find_output(
     let class = known_class(turns, &find.class, find.revision, deadline).await?;
     let location = turns.locator.locate(&class, &object)?;
     let partition = &location.partition;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
 
     let stored = partition.stored_outcome(location.class, &find.object, &find.invocation)?;
     let CommitOutcome { result, tasks, .. } = stored.ok_or_else(unknown_call)?.outcome;

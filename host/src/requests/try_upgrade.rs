@@ -40,9 +40,11 @@ pub(crate) async fn try_upgrade(
     let until = deadline.min(Instant::now() + TIME_MAX);
     let next = &request.class;
     let partition = turns.locator.partition(request.partition)?;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     let outdated = partition
-        .query_reader(next.id, &[], Consistency::Lease)
+        .query_reader(next.id, &[], Consistency::Linearizable)
         .outdated_objects(&request.index, &request.after, OBJECTS_MAX)?
         .ok_or_else(|| Problem::not_run(Code::Unavailable, "the index is not built yet"))?;
     let Some(last) = outdated.last() else {

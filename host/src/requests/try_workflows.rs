@@ -49,7 +49,9 @@ pub(crate) async fn try_workflows(
 ) -> Result<WorkflowsTried, Problem> {
     let next = &request.class;
     let partition = turns.locator.partition(request.partition)?;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    partition
+        .confirm_leadership(Consistency::Linearizable)
+        .await?;
     let range = PageRange {
         after: &request.after,
         items: WORKFLOWS_MAX,

@@ -278,7 +278,7 @@ impl<'a> TurnRequest<'a> {
             age: new_age(""),
             source,
             class_id,
-            consistency: Consistency::Lease,
+            consistency: Consistency::Linearizable,
             deadline,
         }
     }

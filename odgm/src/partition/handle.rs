@@ -160,7 +160,8 @@ impl Partition {
     /// call. Returns the term in which this host leads.
     ///
     /// With [`Consistency::Lease`], a valid lease suffices; without one, and with
-    /// [`Consistency::Linearizable`], a majority must confirm the leadership.
+    /// [`Consistency::Linearizable`], a majority must confirm the leadership, unless this replica
+    /// is the only voter.
     /// [`Consistency::Stale`] requires nothing, and the term is 0 if this host does not lead.
     ///
     /// # Errors
@@ -174,7 +175,12 @@ impl Partition {
         // Read the term before the lease. The lease is checked for this term, so no other host can
         // have led since the entry that began the term was applied here.
         let term = self.leader_term()?;
-        if consistency == Consistency::Lease && self.log.group.holds_lease(term) {
+        let needs_no_round = if consistency == Consistency::Lease {
+            self.log.group.holds_lease(term)
+        } else {
+            self.log.group.leads_alone(term)
+        };
+        if needs_no_round {
             return Ok(term);
         }
         // Boxed, because it would make the future of the usual case larger.

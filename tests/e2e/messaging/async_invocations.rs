@@ -358,7 +358,7 @@ async fn invalid_call_is_not_accepted(server: Server) {
         .problem(Code::PayloadTooLarge);
     // at the limit it is accepted, although the function later fails on the long key
     accepted(&letters(4 * 1024).send().await);
-    let query = format!("{}/invoke/value?consistency=linearizable", object.path());
+    let query = format!("{}/invoke/value?consistency=stale", object.path());
     later(object.class.http.post(query))
         .send()
         .await

@@ -202,8 +202,8 @@ async fn run(
             }
         }
     }
-    if consistency.is_some_and(|consistency| consistency != Consistency::Lease) {
-        let error = ApiError::invalid("an asynchronous call has no consistency");
+    if consistency == Some(Consistency::Stale) {
+        let error = ApiError::invalid("an asynchronous call cannot be stale");
         return Err(error.hint("omit the parameter consistency"));
     }
     // boxed, like the error above, to keep the future of the common call small

@@ -215,7 +215,7 @@ impl Calls {
                 let (context, _permit) = self.admit(step, &payload, deadline)?;
                 let request = self.client.invocation(&context, address, &payload, id);
                 request
-                    .run_any_method(method, Some(Consistency::Lease), socket)
+                    .run_any_method(method, Some(Consistency::Linearizable), socket)
                     .await
             };
             let error = match attempt.await {

@@ -22,8 +22,8 @@ use crate::error::OdgmError;
 use crate::raft::apply::{EntryApplier, GroupKind, ReplicaVerifier, StatesByPartition};
 use crate::raft::config::{config, lease, quorum_timeout};
 use crate::raft::leadership::{
-    AwakeGuard, Campaign, Elections, Hibernation, LeaderWatch, QuorumContact, RunningTasks,
-    Staleness, VoterRole, is_sole_voter, leader_lease, role_changes,
+    AwakeGuard, Campaign, ConfirmationRounds, Elections, Hibernation, LeaderWatch, QuorumContact,
+    RunningTasks, Staleness, VoterRole, is_sole_voter, leader_lease, role_changes,
 };
 use crate::raft::log::{GroupLog, LogStore, split_log_start};
 use crate::raft::network::{Network, RaftRpc, RequestHandler};
@@ -54,6 +54,7 @@ pub(crate) struct Group {
     /// The last term in which this leader has started to transfer its leadership. The other replica
     /// may lead from then on, so no lease of that term is valid.
     transferred_term: AtomicU64,
+    confirmations: ConfirmationRounds<Result<(), ProposalError>>,
     quorum_contact: QuorumContact,
     staleness: Arc<Staleness>,
     started: Instant,
@@ -192,6 +193,7 @@ impl Group {
             applied_term,
             clock: PartitionClock::default(),
             transferred_term: AtomicU64::new(0),
+            confirmations: ConfirmationRounds::new(),
             quorum_contact,
             staleness,
             started: Instant::now(),
@@ -346,6 +348,13 @@ impl Group {
         }
     }
 
+    /// Whether this replica is the only voter, and leads in `term`. No other replica can then be
+    /// elected without its vote, so reads need neither a clock nor contact to other replicas.
+    pub(crate) fn leads_alone(&self, term: u64) -> bool {
+        let role = VoterRole::of(&self.server.borrow_watched().membership_config, self.node);
+        role == VoterRole::SoleVoter && self.holds_lease(term)
+    }
+
     /// Whether this leader has lost contact to the majority, so that it cannot commit entries.
     pub(crate) fn has_lost_quorum(&self) -> bool {
         let limit = quorum_timeout();
@@ -393,11 +402,16 @@ impl Group {
     }
 
     /// Makes sure that this replica still leads, and that it has applied all entries that were
-    /// committed before the call. Contacts a majority.
+    /// committed before the call. Contacts a majority, in one round for all concurrent callers.
     ///
     /// # Errors
     /// It does not lead, or does not reach a majority.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), ProposalError> {
+        self.confirmations.join(self.ask_majority()).await
+    }
+
+    /// Runs one round of [`Self::confirm_leadership`].
+    async fn ask_majority(&self) -> Result<(), ProposalError> {
         self.hibernation.wake();
         let term = self.server.borrow_watched().vote.leader_id.term;
         let mut newest_term = self.log.newest_term.subscribe();

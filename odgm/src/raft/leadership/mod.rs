@@ -2,6 +2,7 @@
 //! hibernation of idle groups.
 
 mod bounded_staleness;
+mod confirmation_rounds;
 mod elections;
 mod hibernation;
 pub(crate) mod leader_lease;
@@ -10,6 +11,7 @@ mod quorum_contact;
 mod running_tasks;
 
 pub(crate) use self::bounded_staleness::Staleness;
+pub(crate) use self::confirmation_rounds::ConfirmationRounds;
 pub(crate) use self::elections::{Campaign, Elections, is_sole_voter};
 pub use self::hibernation::AwakeGuard;
 pub(crate) use self::hibernation::Hibernation;

@@ -190,6 +190,7 @@ async fn answer(
         ["slow-once"] if nth == 1 => std::future::pending().await,
         ["count"] => response.body(Answer::Whole(Some(nth.to_string().into()))),
         ["unavailable"] => response.status(503).body(Answer::Whole(None)),
+        ["status", code] => response.status(*code).body(Answer::Whole(None)),
         ["redirect"] => response
             .status(302)
             .header("location", "/echo")

@@ -130,6 +130,9 @@ async fn message_is_retried_unless_its_request_was_accepted(server: Server) {
     for (path, attempts, verdict) in [
         ("/unavailable", 3, "was called and failed"),
         ("/done", 1, "stands"),
+        ("/status/502", 1, "may stand"),
+        ("/status/504", 1, "may stand"),
+        ("/status/524", 1, "may stand"),
     ] {
         let class = deploy(&server, "messages.attempts = 3", &[origin.url()]).await;
         let payload = request("POST", origin.url() + path).to_string();

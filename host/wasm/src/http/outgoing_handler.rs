@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::{FutureExt as _, TryFutureExt as _};
 use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::{PathAndQuery, Scheme as UriScheme};
-use hyper::{Method, Request, Uri};
+use hyper::{Method, Request, StatusCode, Uri};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::TRACEPARENT;
 use oprc_types::catalog::MethodKind;
@@ -395,7 +395,7 @@ fn list_effect(
 fn known_effect(response: &Result<ResponseHead, Error>, is_replay: bool) -> Option<EffectState> {
     let has_failed = match response {
         Ok((head, _)) if head.status().is_success() => return Some(EffectState::Done),
-        Ok((head, _)) => head.status().is_client_error() || head.status().is_server_error(),
+        Ok((head, _)) => is_rejection(head.status()),
         Err(error) => matches!(
             error,
             Error::DnsTimeout
@@ -407,6 +407,14 @@ fn known_effect(response: &Result<ResponseHead, Error>, is_replay: bool) -> Opti
         ),
     };
     (has_failed && !is_replay).then_some(EffectState::Failed)
+}
+
+/// Whether a status says that the server has not carried out the request.
+///
+/// A proxy sends 502 or 504 when it has lost the response of the server behind it (RFC 9110,
+/// section 15.6), and proxies use the unregistered codes from 520 on in the same way.
+fn is_rejection(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400..=501 | 503 | 505..=511)
 }
 
 /// Replaces an error that implies an unsent request, for a request that an earlier run may have

@@ -53,6 +53,8 @@ pub(crate) struct Replay {
     argument_bytes: usize,
     /// What the guest has got, or has reported.
     setbacks: Setbacks,
+    /// The guest has got the answer of a call or task.
+    has_finished_work: bool,
     /// The sleeps and signals that it has begun since its last failure, outside compensations.
     later_waits: HashSet<usize>,
     phase: Phase,
@@ -115,6 +117,7 @@ impl Replay {
             new_waits: 0,
             argument_bytes: 0,
             setbacks: Setbacks::default(),
+            has_finished_work: false,
             later_waits: HashSet::new(),
             phase: if is_over {
                 Phase::Failed(OutcomeKind::Cancelled, cancelled().into())
@@ -519,6 +522,7 @@ impl WorkflowSteps for Replay {
         self.scheduler.set_awaited(at, true);
         if let Some(open) = self.scheduler.open.get_mut(&at) {
             open.follows = self.setbacks;
+            open.follows_work = self.has_finished_work;
         }
 
         let step = &self.scheduler.journal.steps[at];
@@ -618,6 +622,7 @@ impl WorkflowSteps for Replay {
         self.pass(at);
         let journal = &self.scheduler.journal;
         let outcome = journal.outcome_at(end);
+        self.has_finished_work |= journal.steps[at].has_attempts();
         match outcome.kind() {
             OutcomeKind::Returned => self.setbacks.is_recovering &= !self.later_waits.contains(&at),
             OutcomeKind::TimedOut if !journal.steps[at].has_attempts() => {

@@ -70,6 +70,10 @@ pub(super) struct OpenStep {
     pub(super) allows_interruption: bool,
     /// What had gone wrong when the code began the step.
     pub(super) follows: Setbacks,
+    /// The code had already got the answer of a call or task when it began the step. The step may
+    /// then undo that work even without a failure, for example because a stock check returned
+    /// `false`.
+    pub(super) follows_work: bool,
 }
 
 impl OpenStep {
@@ -271,7 +275,8 @@ impl Scheduler {
             // A cancellation ends a pause only if it came after it, and the step cannot be an undo.
             AttemptState::Failed(reply) => {
                 let is_paused = !step.is_retry_requested && self.retry_time(at).is_none();
-                is_paused && reply < cancellation && !open.follows.has_any()
+                let may_undo = open.follows_work || open.follows.has_any();
+                is_paused && reply < cancellation && !may_undo
             }
             AttemptState::Unsent | AttemptState::Running => false,
         }

@@ -94,20 +94,24 @@ fn only_a_child_runs_after_a_cancellation_before_its_first_turn() {
 fn cancellation_ends_a_pause_that_it_has_seen_unless_the_step_may_undo() {
     let refused = Outcome::failed(Problem::new(Code::FunctionError, "no"));
     for (first, is_early, expected) in [
-        (success(), false, Some("b=cancelled")),
-        (success(), true, None),
-        (refused, false, None),
+        (None, false, Some("b=cancelled")),
+        (None, true, None),
+        (Some(Outcome::returned("false".into())), false, None),
+        (Some(refused), false, None),
     ] {
+        let has_work = first.is_some();
         let guest = |flow: &mut Replay| {
-            wait(flow, "a", task(""))?;
+            wait(flow, "a", if has_work { task("") } else { Wait::Sleep(0) })?;
             flow.begin_wait(&key("b"), task("")).unwrap();
             flow.limit(&key("b"), Some(1), None).unwrap();
             next(flow)
         };
         let mut workflow = Workflow::default();
         workflow.turn(guest);
-        workflow.reply(1, first);
-        workflow.turn(guest);
+        if let Some(first) = first {
+            workflow.reply(1, first);
+            workflow.turn(guest);
+        }
         if is_early {
             workflow.cancel();
         }

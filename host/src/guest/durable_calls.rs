@@ -228,12 +228,21 @@ fn replaced_call(
     }
 
     let versions = client.stored_versions(&callee.class);
-    let versions = callable_since(&versions, turn.age().begun_ms);
-    let mut outgoing = versions.iter().rev().find_map(|version| {
+    let begun_ms = turn.age().begun_ms;
+    let versions = callable_since(&versions, begun_ms);
+    let accepted = versions.iter().rev().find_map(|version| {
         call_in(&CatalogView {
             classes: std::iter::once(version.clone()).collect(),
             ..CatalogView::default()
         })
+    });
+    // A deleted version may have accepted the call. The id of the call does not depend on the
+    // version, so the callee can still tell whether the call took effect.
+    let mut outgoing = accepted.or_else(|| {
+        let oldest = versions
+            .first()
+            .filter(|it| replaces_callable(it, begun_ms))?;
+        Some(from.outgoing(callee.clone(), oldest, false))
     })?;
     outgoing.salt_id(&turn.journal.seed());
     Some(Box::new(outgoing))
@@ -245,10 +254,20 @@ fn replaced_call(
 /// A cancellation stores an outcome in the called class, so it is only sent if a recent version has
 /// accepted this caller.
 fn callable_since(versions: &[Arc<Class>], begun_ms: u64) -> &[Arc<Class>] {
+    let newest_known = versions.iter().rposition(|it| was_known(it, begun_ms));
+    &versions[newest_known.unwrap_or(0)..]
+}
+
+/// Whether `version` has replaced a version that a turn can have called if it began at `begun_ms`.
+fn replaces_callable(version: &Class, begun_ms: u64) -> bool {
+    version.version > 1 && !was_known(version, begun_ms)
+}
+
+/// Whether all hosts knew of a version at `at_ms`.
+fn was_known(version: &Class, at_ms: u64) -> bool {
     /// For the time until all hosts know a deployment, and for the differences of their clocks.
     const MARGIN_MS: u64 = 10 * 60 * 1_000;
-    let was_known = |version: &Arc<Class>| version.deployed_at_ms + MARGIN_MS < begun_ms;
-    &versions[versions.iter().rposition(was_known).unwrap_or(0)..]
+    version.deployed_at_ms + MARGIN_MS < at_ms
 }
 
 /// The request that cancels the call of a method.
@@ -305,6 +324,19 @@ mod tests {
         let count = |begun_ms| callable_since(&versions, begun_ms).len();
         let times = [0, 210 * MINUTE_MS, 210 * MINUTE_MS + 1, u64::MAX];
         assert_eq!(times.map(count), [3, 3, 2, 1]);
+    }
+
+    #[test]
+    fn turn_that_is_older_than_all_stored_versions_may_have_called_a_deleted_version() {
+        const HOUR_MS: u64 = 3_600_000;
+        let oldest = |version| Class {
+            version,
+            deployed_at_ms: 2 * HOUR_MS,
+            ..Class::default()
+        };
+        assert!(replaces_callable(&oldest(2), HOUR_MS));
+        assert!(!replaces_callable(&oldest(2), 3 * HOUR_MS));
+        assert!(!replaces_callable(&oldest(1), HOUR_MS));
     }
 
     #[test]

@@ -180,7 +180,8 @@ impl CallingRun<'_> {
         is_own || self.call.chain.iter().any(is_callee)
     }
 
-    fn outgoing(&self, callee: Callee, class: &Class, readonly: bool) -> OutgoingCall {
+    /// The call as it is sent to `class`, without any check.
+    pub(super) fn outgoing(&self, callee: Callee, class: &Class, readonly: bool) -> OutgoingCall {
         let mut chain = self.call.chain.clone();
         let object = self.object.map(|object| object.as_str().to_owned());
         chain.push(WaitingCaller {

@@ -156,7 +156,9 @@ async fn call_function(
         return Ok(called(scope, Err(not_atomic(call.method)), false));
     }
 
-    let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());
+    let reads_only = call.is_read() || class.is_readonly(call.method);
+    let access =
+        FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone(), reads_only);
     let context = call_context(&class, &call);
     let guest = pin!(turns.guests.call(&class, context.into(), Box::new(access)));
     let (result, _) = scope.run(None, guest).await;

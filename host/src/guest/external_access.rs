@@ -95,7 +95,7 @@ pub(super) enum AuthorizationState {
 pub(crate) struct ExternalAccess {
     pub(super) client: Arc<ObjectClient>,
     pub(crate) mode: RunMode,
-    /// The run is one of a read-only method.
+    /// The run is one of a read-only method or function.
     pub(super) reads_only: bool,
     pub(super) authorization: AuthorizationState,
     /// When the task has begun, if the run is not its first attempt.
@@ -270,6 +270,7 @@ impl ExternalAccess {
         let permission = match self.mode {
             _ if call.kind == MethodKind::Workflow => EffectPermission::Workflow,
             _ if self.live.is_some() => EffectPermission::LiveMethod,
+            _ if self.reads_only && own.is_none() => EffectPermission::ReadOnlyFunction,
             _ if self.reads_only => EffectPermission::ReadOnlyMethod,
             RunMode::Atomic(_) => EffectPermission::AtomicMethod,
             RunMode::Plain | RunMode::Durable(_) => EffectPermission::All,

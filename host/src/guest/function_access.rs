@@ -34,8 +34,6 @@ pub(crate) struct FunctionAccess {
     pub(super) external: ExternalAccess,
     /// Set if the function runs as a task.
     task: Option<Box<TaskContext>>,
-    /// The manifest lists the function in `readonly`.
-    is_readonly: bool,
     /// Writes to buckets that the run has sent.
     writes: u64,
 }
@@ -43,8 +41,7 @@ pub(crate) struct FunctionAccess {
 impl FunctionAccess {
     pub(crate) fn new(client: Arc<ObjectClient>, is_readonly: bool) -> Self {
         Self {
-            external: ExternalAccess::new(client, RunMode::Plain, false),
-            is_readonly,
+            external: ExternalAccess::new(client, RunMode::Plain, is_readonly),
             writes: 0,
             task: None,
         }
@@ -59,8 +56,12 @@ impl FunctionAccess {
     }
 
     /// A function that an atomic method has called, directly or through others.
-    pub(crate) fn in_transaction(client: Arc<ObjectClient>, scope: Arc<TransactionScope>) -> Self {
-        let mut access = Self::new(client, false);
+    pub(crate) fn in_transaction(
+        client: Arc<ObjectClient>,
+        scope: Arc<TransactionScope>,
+        is_readonly: bool,
+    ) -> Self {
+        let mut access = Self::new(client, is_readonly);
         access.external.mode = RunMode::Atomic(scope);
         access
     }
@@ -86,7 +87,7 @@ impl FunctionAccess {
             );
             Problem::new(Code::Invalid, detail)
         };
-        if self.is_readonly {
+        if self.external.reads_only {
             return Err(rejected("it is read-only")
                 .hint("remove its mark @readonly, or its entry in `readonly` in the manifest"));
         }

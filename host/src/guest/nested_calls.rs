@@ -39,7 +39,7 @@ pub(super) struct CallingRun<'a> {
     pub(super) call: &'a CallContext,
     /// `None` for a function.
     pub(super) object: Option<&'a ObjectId>,
-    /// The run is one of a read-only method.
+    /// The run is one of a read-only method or function.
     pub(super) reads_only: bool,
     /// The run belongs to the transaction of an atomic method.
     pub(super) is_atomic: bool,
@@ -71,9 +71,9 @@ pub(super) struct OutgoingCall {
 }
 
 impl OutgoingCall {
-    /// Whether it calls a read-only method.
+    /// Whether the callee cannot write.
     pub(super) fn reads_only(&self) -> bool {
-        self.callee.object.is_some() && self.invoke.readonly == Some(true)
+        self.invoke.readonly == Some(true)
     }
 
     /// Makes the id of the call depend on `salt` too.
@@ -121,9 +121,13 @@ impl CallingRun<'_> {
             Ok(class) => class,
             Err(problem) => return Ok(CallPlan::Reject(problem.with_execution(Execution::NotRun))),
         };
-        let serving = object.map(|object| class.serving(CallTarget::Object(object)));
-        let readonly =
-            serving.is_some_and(|class| class.settings.is_readonly(callee.method.as_str()));
+        let is_readonly = |version: &Class| version.settings.is_readonly(callee.method.as_str());
+        let readonly = match object {
+            Some(object) => is_readonly(class.serving(CallTarget::Object(object))),
+            // The id of the call chooses the version of a function. A function that is called as
+            // read-only runs as read-only, also after a deployment.
+            None => self.reads_only && class.variants().all(is_readonly),
+        };
         if self.reads_only && !readonly {
             return Err(not_readonly(&callee));
         }
@@ -432,14 +436,9 @@ fn check_size(callee: &Callee, class: &Class) -> Result<(), Problem> {
 }
 
 fn not_readonly(callee: &Callee) -> Problem {
-    let what = if callee.object.is_some() {
-        "is not read-only"
-    } else {
-        "is a function"
-    };
     Problem::new(
         Code::Invalid,
-        format!("a read-only method called {callee}, which {what}"),
+        format!("a read-only method or function called {callee}, which is not read-only"),
     )
     .hint("make both read-only or neither: by @readonly, `&self` in Rust, or the manifest")
 }

@@ -321,7 +321,7 @@ pub(crate) async fn run_function(
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
 
-    let reads_only = class.is_readonly(call.method);
+    let reads_only = call.is_read() || class.is_readonly(call.method);
     let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
     let live = access.external.record_if_live(call.invoke);
     let mut context = call_context(class, call);

@@ -75,7 +75,11 @@ impl Sockets {
         let outgoing = access.outgoing_http(call);
         let is_in_turn =
             access.object().is_some() || call.chain.iter().any(|caller| caller.object.is_some());
-        if is_in_turn || outgoing.permission != EffectPermission::All {
+        let is_allowed = matches!(
+            outgoing.permission,
+            EffectPermission::All | EffectPermission::ReadOnlyFunction
+        );
+        if is_in_turn || !is_allowed {
             let detail = "a method or workflow, or a function that it called, used a socket, \
                           which a replay would repeat: use a task";
             let hint = "tasks, HTTP handlers and functions that no method waits for can connect \

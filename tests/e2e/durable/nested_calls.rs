@@ -20,6 +20,7 @@ embedded!(
     call_depth_is_limited,
     crossing_chains_do_not_deadlock,
     readonly_method_calls_only_readonly_methods,
+    readonly_function_calls_only_what_is_readonly,
     slow_read_only_method_is_not_awaited,
     a_misuse_ends_the_turn
 );
@@ -383,6 +384,23 @@ async fn readonly_method_calls_only_readonly_methods(server: Server) {
         "invalid"
     );
     assert_eq!(b.fields().await["n"], 3);
+}
+
+async fn readonly_function_calls_only_what_is_readonly(server: Server) {
+    let manifest = r#"readonly = ["relay", "peek-function", "value", "who"]"#;
+    let class = Class::deploy(&server, "Call", guests::caller(), manifest).await;
+    let b = class.object("b");
+    b.invoke("add", json!([2])).await.expect(200);
+    let relay = |method, payload| class.function("relay").json(&calling(&b, method, &payload));
+    assert_eq!(relay("value", json!([])).send().await.ok().json(), "2");
+    relay("add", json!([1])).send().await.problem(Code::Invalid);
+    assert_eq!(b.fields().await["n"], 2);
+
+    let who = json!({ "class": class.name, "function": "who" });
+    for caller in [b.method("peek-function"), class.function("peek-function")] {
+        let result = caller.json(&who).send().await.ok().json();
+        assert!(result.as_str().unwrap().starts_with('"'), "{result}");
+    }
 }
 
 async fn slow_read_only_method_is_not_awaited(server: Server) {

@@ -316,6 +316,9 @@ async fn read_only_method_sends_only_safe_requests(server: Server) {
         wrote["detail"].as_str().unwrap().contains("POST"),
         "{wrote}"
     );
+    let function = class.function("peek");
+    let post = function.json(&request("POST", origin.url() + "/write"));
+    post.send().await.problem(Code::Invalid);
     assert_eq!(
         (
             origin.received("/read").len(),

@@ -297,6 +297,9 @@ pub enum EffectPermission {
     All,
     /// A read-only method may not.
     ReadOnlyMethod,
+    /// A read-only function may not either. It can use sockets, on which the host cannot tell a
+    /// read from a write.
+    ReadOnlyFunction,
     /// A live method sends no requests, because nothing tells when their responses change.
     LiveMethod,
     /// What an atomic method calls is part of its transaction. It may have no other effects.

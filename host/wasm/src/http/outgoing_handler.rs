@@ -280,11 +280,11 @@ impl OutgoingRequests {
             }
             _ if method.is_safe() => return Ok(()),
             EffectPermission::All => return Ok(()),
-            EffectPermission::ReadOnlyMethod => "readonly",
+            EffectPermission::ReadOnlyMethod | EffectPermission::ReadOnlyFunction => "readonly",
             EffectPermission::AtomicMethod => "atomic",
         };
         let detail = format!(
-            "a method listed as {key}, or one that it called, sent a {method} request, which may change something"
+            "a method or function listed as {key}, or one that it called, sent a {method} request, which may change something"
         );
         let hint = format!(
             "remove the method from `{key}` in the manifest, or send only GET, HEAD and OPTIONS"

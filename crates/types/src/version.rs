@@ -100,6 +100,11 @@ impl fmt::Display for ClusterVersion {
 pub enum Feature {
     /// Indexes of the words in texts, and the queries that search them.
     WordSearch,
+    /// A function that a client calls with an idempotency key runs on the partition that stores
+    /// its outcome.
+    FunctionOutcomes,
+    /// The `Idempotency-Key` of an HTTP request does not depend on the timestamps in the request.
+    TimelessRequestKeys,
 }
 
 impl Feature {
@@ -107,6 +112,7 @@ impl Feature {
     pub const fn since(self) -> ClusterVersion {
         match self {
             Self::WordSearch => ClusterVersion(32),
+            Self::FunctionOutcomes | Self::TimelessRequestKeys => ClusterVersion(33),
         }
     }
 }

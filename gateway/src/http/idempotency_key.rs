@@ -42,8 +42,8 @@ impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
 impl IntoParams for IdempotencyKey {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
         let text = "Identifies the call. Calls with the same key take effect once; repetitions return the stored outcome. By default \
-            the gateway generates a key. A function stores no outcome: it runs again, and repeats its calls unless the manifest lists \
-            it in `deterministic`.";
+            the gateway generates a key. If a function was interrupted after its first call or request, a repetition fails with \
+            `conflict` and does not run.";
         vec![header("Idempotency-Key", "^[!-~]{1,256}$", text)]
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
 use oprc_types::access::CONNECT_METHOD;
-use oprc_types::catalog::{CallTarget, CatalogView, MethodKind};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::wire::{
@@ -282,9 +282,10 @@ impl InvocationRequest<'_> {
         let state = &self.context.state;
         let consistency = self.address.consistency(self.context, consistency);
         let MethodAddress { class, object, .. } = self.address;
-        let target = object.map_or(Target::Function(class), |object| {
-            Target::object_read(class, object, consistency)
-        });
+        let target = match object {
+            Some(object) => Target::object_read(class, object, consistency),
+            None => self.function_target(method),
+        };
         let request = |view: &CatalogView| {
             let known = view.class(class.as_str());
             let readonly = known.zip(object).is_some_and(|(class, object)| {
@@ -292,7 +293,7 @@ impl InvocationRequest<'_> {
                 settings.readonly.iter().any(|name| name == method.as_str())
             });
             let idempotency = match object {
-                // the outcomes of functions are not stored
+                // Only the client can decide to retry a function that may have been interrupted.
                 None => Idempotency::None,
                 Some(_) if readonly => Idempotency::Safe,
                 Some(_) => Idempotency::Idempotent,
@@ -322,6 +323,23 @@ impl InvocationRequest<'_> {
             let error = error.invocation(&self.id.invocation);
             self.context.disclose(Some(self.address.class), error)
         })
+    }
+
+    /// Where a function runs. With a client's key, that is the partition that stores the outcome,
+    /// unless the function only reads.
+    fn function_target(&self, method: &MethodName) -> Target<'_> {
+        let class = self.address.class;
+        let only_reads = || {
+            let is_readonly = |it: &Class| it.settings.is_readonly(method.as_str());
+            let catalog = self.context.state.catalog();
+            let known = catalog.class(class.as_str());
+            known.is_some_and(|known| known.variants().all(is_readonly))
+        };
+        if self.id.from_client && !only_reads() {
+            Target::Invocation(class, None, &self.id.invocation)
+        } else {
+            Target::Function(class)
+        }
     }
 
     /// Checks that another visitor cannot guess the idempotency key. Visitors have no name that

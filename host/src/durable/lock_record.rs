@@ -88,7 +88,7 @@ pub(super) struct StoredDelivery {
     revived: Option<u32>,
     #[prost(uint32, tag = "4")]
     triggers: u32,
-    /// Only for asynchronous invocations.
+    /// When the message was sent, or the asynchronous invocation was accepted.
     #[prost(uint64, tag = "6")]
     accepted_ms: u64,
     /// Only for asynchronous invocations.
@@ -228,6 +228,7 @@ impl LockRecord {
         };
         let delivery = Delivery {
             ready: stored.ready,
+            sent_ms: stored.accepted_ms,
             attempts: stored.attempts,
             has_reply: stored.has_reply,
             is_step: stored.is_step,
@@ -253,6 +254,7 @@ impl StoredDelivery {
         let delivery = source.delivery()?;
         let mut stored = Self {
             ready: delivery.ready,
+            accepted_ms: delivery.sent_ms,
             attempts: delivery.attempts,
             has_reply: delivery.has_reply,
             is_step: delivery.is_step,
@@ -308,6 +310,7 @@ mod tests {
                 index: 2,
                 nth: 3,
             },
+            sent_ms: 7,
             attempts: 4,
             has_reply: true,
             is_step: true,

@@ -11,11 +11,13 @@
 
 mod connection_turn;
 pub(crate) mod idle_upgrades;
+pub(crate) mod keyed_functions;
 pub(crate) mod output_starts;
 pub(crate) mod participant;
 mod read_only;
 pub(crate) mod reservation;
 pub(crate) mod run_outcome;
+mod running_functions;
 pub(crate) mod state_upgrade;
 mod step_failures;
 mod turn_executor;

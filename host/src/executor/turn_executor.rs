@@ -29,6 +29,7 @@ use tokio_util::task::TaskTracker;
 use super::connection_turn;
 use super::output_starts::OutputStarts;
 use super::run_outcome::{CompletedRun, RunOutcome};
+use super::running_functions::RunningFunctions;
 use super::state_upgrade::upgrade_state;
 use super::workflow_turn::run_workflow;
 use crate::atomic::transaction_scope::Transactions;
@@ -82,6 +83,7 @@ pub(crate) struct TurnExecutor {
     /// The transactions of atomic methods.
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) output_starts: OutputStarts,
+    pub(super) functions: RunningFunctions,
 }
 
 /// A turn with a ticket for its object's mailbox.
@@ -133,6 +135,7 @@ impl TurnExecutor {
                 always_replays,
             },
             output_starts: OutputStarts::default(),
+            functions: RunningFunctions::default(),
             metrics,
             mailboxes,
             durable,

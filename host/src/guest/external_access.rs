@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use super::atomic_calls;
 use super::durable_calls::{DurableCall, state_of};
+use super::effect_claim::EffectClaim;
 use super::function_calls::{FunctionCalls, check_outcome_is_kept};
 use super::live_reads::LiveReads;
 use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
@@ -32,7 +33,7 @@ use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::grid::object_client::ObjectClient;
 use crate::problems::ExternalEffects;
 use crate::turn::output_gate::OutputGate;
-use crate::turn::request::TurnSource;
+use crate::turn::request::{Delivery, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
 /// What becomes of the calls and HTTP requests of a run.
@@ -100,6 +101,10 @@ pub(crate) struct ExternalAccess {
     pub(super) authorization: AuthorizationState,
     /// When the task has begun, if the run is not its first attempt.
     pub(super) retried_since_ms: Option<u64>,
+    /// When the task or the message of a function was created, if all its attempts know that time.
+    pub(super) begun_ms: Option<u64>,
+    /// What a function must acquire before its first effect.
+    pub(super) claim: Option<Arc<EffectClaim>>,
     /// Set if the run is one of a live method.
     pub(super) live: Option<LiveReads>,
     calls: u64,
@@ -121,6 +126,8 @@ impl ExternalAccess {
             reads_only,
             authorization: AuthorizationState::NotAsked,
             retried_since_ms: None,
+            begun_ms: None,
+            claim: None,
             live: None,
             calls: 0,
             has_read: AtomicBool::new(false),
@@ -246,7 +253,11 @@ impl ExternalAccess {
             (plan, _) => plan,
         };
 
+        let claim = self.claim.clone().filter(|_| listed.is_some());
         Box::pin(async move {
+            if let Some(claim) = claim {
+                Box::pin(claim.acquire()).await?;
+            }
             let outcome = match (plan?, durable) {
                 (plan, Some(durable)) => Box::pin(durable.run(plan)).await,
                 (CallPlan::Reject(problem), None) => Ok(CallOutcome::Failed(problem)),
@@ -296,13 +307,20 @@ impl ExternalAccess {
         };
         let key_salt = turn.as_ref().map(|turn| turn.record.key_salt());
 
+        let delivery = turn.as_ref().and_then(|it| it.record.source().delivery());
+        let begun_ms = self.begun_ms.or(delivery.and_then(Delivery::begun_ms));
+
+        let claim = self.claim.clone();
         let gate: OutputGateCheck =
             Box::new(move |effect, until| match (effect, turn.clone(), &gate) {
                 (RequestEffect::Changes, Some(turn), _) => {
                     Box::pin(async move { turn.begin_effect(false, until).await })
                 }
                 (_, _, Some(gate)) => gate.clone().pass(until).boxed(),
-                (_, _, None) => std::future::ready(Ok(())).boxed(),
+                (_, _, None) => match claim.clone().filter(|_| effect == RequestEffect::Changes) {
+                    Some(claim) => Box::pin(async move { claim.acquire().await }),
+                    None => std::future::ready(Ok(())).boxed(),
+                },
             });
 
         OutgoingContext {
@@ -311,6 +329,7 @@ impl ExternalAccess {
             effects: self.effect_list().clone(),
             key_basis,
             key_salt: key_salt.unwrap_or_default(),
+            begun_ms: begun_ms.filter(|ms| self.client.catalog().has_timeless_keys(*ms)),
             may_be_replayed,
             gate,
         }

@@ -47,9 +47,14 @@ impl FunctionAccess {
         }
     }
 
-    /// An attempt of a task.
-    pub(crate) fn of_task(client: Arc<ObjectClient>, task: TaskContext) -> Self {
+    /// An attempt of a task, whose message was sent at `sent_ms`.
+    pub(crate) fn of_task(
+        client: Arc<ObjectClient>,
+        task: TaskContext,
+        sent_ms: Option<u64>,
+    ) -> Self {
         let mut access = Self::new(client, false);
+        access.external.begun_ms = task.retried_since_ms.or(sent_ms);
         access.external.retried_since_ms = task.retried_since_ms;
         access.task = Some(Box::new(task));
         access
@@ -163,8 +168,12 @@ impl ObjectAccess for FunctionAccess {
         let class_id = call.class_id;
         let subject = format!("the write to {class}/{}", write.object);
         let listed = self.external.effect_list().begin(&subject, "");
+        let claim = self.external.claim.clone();
 
         Box::pin(async move {
+            if let Some(claim) = claim {
+                claim.acquire().await?;
+            }
             let only_deletes = write.fields.iter().all(|field| field.value.is_none());
             let op = WriteObject {
                 class: class.as_str().to_owned(),

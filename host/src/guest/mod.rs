@@ -9,6 +9,7 @@
 
 mod atomic_calls;
 mod durable_calls;
+pub(crate) mod effect_claim;
 pub(crate) mod external_access;
 pub(crate) mod external_calls;
 mod field_scans;

@@ -269,7 +269,7 @@ impl CallingRun<'_> {
 
 /// An id that depends on these parts. A client cannot choose it, because a client's key has no
 /// space.
-fn nested_id(parts: &[&[u8]]) -> SharedText {
+pub(super) fn nested_id(parts: &[&[u8]]) -> SharedText {
     format!("{NESTED_ID_PREFIX}{:032x}", short_hash(parts)).into()
 }
 

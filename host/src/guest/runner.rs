@@ -4,7 +4,8 @@
 //! A function has no journal, so another run can choose other calls. If both runs used the same
 //! ids, the second one could skip a debit and make a new deposit. So each run for a client or
 //! another team makes all its calls, unless the manifest lists the function in `deterministic`. A
-//! method must take effect once, so it cannot wait for such a run.
+//! method must take effect once, so it cannot wait for such a run. For a client's idempotency key
+//! or asynchronous call, an [`EffectClaim`] prevents the second run.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, InstancePolicy, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::future::pin_in_place;
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::{Header, Invoke, Invoked, Tag, TaskOwner};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
 use oprc_wasm::{
@@ -22,14 +23,15 @@ use oprc_wasm::{
 };
 use uuid::Uuid;
 
+use super::effect_claim::EffectClaim;
 use super::external_calls;
 use super::function_access::FunctionAccess;
-use super::standing_effects::{is_from_other_team, with_effects};
+use super::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
 use crate::problems::{checked, final_failure, is_unfinished};
 use crate::turn::idempotency::has_lasting_key;
-use crate::turn::request::{MethodCall, TurnSource};
+use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::workers::{Dispatcher, run_on_worker};
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
@@ -302,17 +304,23 @@ pub(crate) fn reply(class: &LoadedClass, output: CallOutput) -> Invoked {
 }
 
 /// Replaces the usual advice to retry.
-const REPEATED_CALLS_HINT: &str = "read the state before you retry: the function would repeat its calls, because the \
-                                   manifest does not list it in `deterministic`";
+const REPEATED_CALLS_HINT: &str =
+    "read the state before you retry: some calls of the function may have taken effect";
 
-/// Runs a function.
+/// Whether a second run of a function for a client would repeat the effects of the first run.
+pub(crate) fn needs_claim(class: &LoadedClass, method: &MethodName) -> bool {
+    !class.is_readonly(method) && !class.class.settings.is_deterministic(method.as_str())
+}
+
+/// Runs a function. It acquires `claim` before its first effect.
 ///
 /// # Errors
-/// `suspended`; those of [`repeats_effects`]; and what the function fails with.
+/// `suspended`; those of [`repeats_effects`] and of the claim; and what the function fails with.
 pub(crate) async fn run_function(
     guests: &GuestRunner,
     class: &LoadedClass,
     call: &MethodCall<'_>,
+    claim: Option<&Arc<EffectClaim>>,
 ) -> Result<Invoked, Problem> {
     if class.class.settings.is_atomic(call.method.as_str()) {
         let detail =
@@ -324,6 +332,8 @@ pub(crate) async fn run_function(
     let reads_only = call.is_read() || class.is_readonly(call.method);
     let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
     let live = access.external.record_if_live(call.invoke);
+    access.external.claim = claim.cloned();
+    access.external.begun_ms = call.source.delivery().and_then(Delivery::begun_ms);
     let mut context = call_context(class, call);
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
         && is_trusted_sender(&guests.objects, class, &call.invoke.sending_class);
@@ -344,6 +354,15 @@ pub(crate) async fn run_function(
         let mut outcome = result.map(|output| reply(class, output));
         live.report(Tag::default(), &mut outcome);
         return outcome;
+    }
+
+    if let Some(claim) = claim {
+        if let Some(problem) = claim.failure() {
+            return Err(problem);
+        }
+        if result.is_err() && claim.is_acquired() && allow_retry(&access.listed_effects()) {
+            Box::pin(claim.release()).await;
+        }
     }
 
     let effects = access.effects();
@@ -393,7 +412,8 @@ pub(crate) async fn run_task(
         incarnation,
     });
 
-    let access = FunctionAccess::of_task(guests.objects.clone(), task);
+    let sent_ms = call.source.delivery().map(|delivery| delivery.sent_ms);
+    let access = FunctionAccess::of_task(guests.objects.clone(), task, sent_ms);
     let (result, access) = guests.call(class, context.into(), Box::new(access)).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);

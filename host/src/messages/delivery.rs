@@ -21,6 +21,7 @@ use super::tasks::run_attempt;
 use crate::commit::deletion::being_deleted;
 use crate::components::class_registry::LoadedClass;
 use crate::durable::registry::{LockKey, UnfinishedTurn};
+use crate::executor::keyed_functions::run_asynchronous;
 use crate::executor::{TurnExecutor, run_read_only};
 use crate::guest::runner::run_function;
 use crate::invocations::{InvocationGuard, InvocationKey, RunningInvocations, cancelled};
@@ -198,7 +199,7 @@ async fn run_message(
         return Box::pin(attempt).await.map(DeliveryOutcome::Returned);
     }
     let Some(object) = object else {
-        run_function(&turns.guests, &class, &call).await?;
+        run_function(&turns.guests, &class, &call, None).await?;
         return Ok(DeliveryOutcome::Ran);
     };
     let owner = turns.locator.partition_id_of(&class.class, &name, &object);
@@ -480,7 +481,7 @@ async fn run_invocation(
             tokio::select! {
                 biased;
                 decided = until_decided(&partition, &key, &running) => decided.and(Err(cancelled())),
-                result = run_function(&turns.guests, &loaded, &call) => result,
+                result = run_asynchronous(turns, &loaded, &call, &partition, &key) => result,
             }
         }
         Some(object)

@@ -408,7 +408,7 @@ impl InvocationLocation {
     ///
     /// # Errors
     /// `not-found` for the class; `not-leader` if this host has no replica of the partition.
-    fn find(
+    pub(super) fn find(
         turns: &TurnExecutor,
         name: &ClassName,
         object: Option<&ObjectId>,

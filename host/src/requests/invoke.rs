@@ -10,8 +10,10 @@ use oprc_types::wire::{Consistency, Invoke, Invoked};
 use oprc_wasm::ClientGuard;
 use tokio::time::Instant;
 
+use super::async_calls::InvocationLocation;
 use crate::components::class_registry::LoadedClass;
 use crate::connections;
+use crate::executor::keyed_functions::{run_keyed, stores_outcome};
 use crate::executor::{TurnExecutor, run_read_only};
 use crate::guest::live_reads::cannot_be_live;
 use crate::guest::runner::run_function;
@@ -152,7 +154,11 @@ async fn dispatch(
         if invoke.only_authorizes() {
             return Ok(Invoked::default()); // a function has no object that could refuse it
         }
-        let result = run_function(&turns.guests, &class, &call).await;
+        if stores_outcome(turns, &class, &call) {
+            let at = InvocationLocation::find(turns, name, None, &invoke.invocation)?;
+            return Box::pin(run_keyed(turns, &class, &call, &at.partition, &at.key)).await;
+        }
+        let result = run_function(&turns.guests, &class, &call, None).await;
         call.yield_to_other_calls().await;
         return result;
     };
@@ -189,7 +195,8 @@ fn has_outcome(
     invoke: &Invoke,
 ) -> Result<bool, Problem> {
     let Some(object) = object else {
-        return Ok(false);
+        let at = InvocationLocation::find(turns, &class.name, None, &invoke.invocation);
+        return at.map_or(Ok(false), |at| Ok(at.key.outcome(&at.partition)?.is_some()));
     };
     let location = turns
         .locator

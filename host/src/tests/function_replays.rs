@@ -112,7 +112,7 @@ pub(super) async fn run_for_message(
         },
         deadline: soon(),
     };
-    run_function(&host.turns.guests, &class, &call).await
+    run_function(&host.turns.guests, &class, &call, None).await
 }
 
 fn function_of(team: &str) -> WaitingCaller {

@@ -98,6 +98,8 @@ pub(crate) enum TurnSource {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Delivery {
     pub(crate) ready: ReadyKey,
+    /// When the message was sent, in milliseconds since the Unix epoch.
+    pub(crate) sent_ms: u64,
     /// Failed attempts so far.
     pub(crate) attempts: u32,
     /// See [`ReadyMessage::waiting_since_ms`].
@@ -109,6 +111,14 @@ pub(crate) struct Delivery {
     pub(crate) is_step: bool,
     /// See [`Message::receiver_incarnation`].
     pub(crate) incarnation: Option<u64>,
+}
+
+impl Delivery {
+    /// When the work was created, if all its attempts have the same time. Each attempt of a step
+    /// is a new message.
+    pub(crate) fn begun_ms(self) -> Option<u64> {
+        (!self.is_step).then_some(self.sent_ms)
+    }
 }
 
 impl MethodCall<'_> {
@@ -374,6 +384,7 @@ impl TurnSource {
         let of_step = message.message.earlier_attempts();
         let delivery = Delivery {
             ready: message.key,
+            sent_ms: message.message.sent_ms,
             attempts: of_step.unwrap_or(message.attempts),
             waiting_since_ms: message.waiting_since_ms,
             kind: message.message.kind(),

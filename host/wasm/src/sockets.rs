@@ -5,15 +5,16 @@
 //! to those, and to addresses that the manifest lists itself, on the listed ports.
 //!
 //! The bytes of a socket are neither recorded nor marked as repeated, so no turn has sockets. The
-//! other runs see only committed state, and need no output gate.
+//! other runs see only committed state. Their gate only records that they begin to have effects.
 
 use std::collections::{BTreeSet, HashMap};
-use std::future::ready;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::OptionFuture;
 use oprc_types::catalog::MethodKind;
 use oprc_types::egress::{Destination, Host, Scheme};
 use oprc_types::error::{Code, Problem};
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 use wasmtime_wasi::WasiCtx;
 use wasmtime_wasi::sockets::SocketAddrUse;
 
-use crate::call::{CallContext, EffectPermission, ObjectAccess};
+use crate::call::{CallContext, EffectPermission, ObjectAccess, OutputGateCheck, RequestEffect};
 use crate::http::HttpClient;
 use crate::journal::EffectList;
 
@@ -36,6 +37,8 @@ pub(crate) struct Sockets {
     /// A connection counts as a request, so that a failed run is not reported as without effect.
     requests_sent: Arc<AtomicU64>,
     effects: Arc<EffectList>,
+    /// A connection passes it like a request that may change something.
+    gate: Mutex<OutputGateCheck>,
     socket_permits: Arc<Semaphore>,
     session_permits: Arc<Semaphore>,
     /// The addresses that lookups have returned, with their names.
@@ -92,6 +95,7 @@ impl Sockets {
             call: Arc::clone(call),
             requests_sent: outgoing.requests_sent,
             effects: outgoing.effects,
+            gate: Mutex::new(outgoing.gate),
             socket_permits: Arc::new(Semaphore::new(SOCKETS_PER_RUN_MAX)),
             session_permits: Arc::new(Semaphore::new(SOCKETS_PER_RUN_MAX)),
             resolved: Mutex::default(),
@@ -129,7 +133,13 @@ impl Sockets {
             .allow_tcp(true)
             .socket_addr_check(move |address, purpose| {
                 let _kept = (&permit, &slot);
-                Box::pin(ready(self.check(address, purpose).is_ok()))
+                let connects = matches!(purpose, SocketAddrUse::TcpConnect);
+                let is_allowed = self.check(address, purpose).is_ok();
+                let gate = (connects && is_allowed)
+                    .then(|| (self.gate.lock())(RequestEffect::Changes, self.call.deadline));
+                // The future of a check must be `Sync`.
+                let gate = OptionFuture::from(gate.map(|gate| gate.map(|it| it.is_ok()).shared()));
+                Box::pin(async move { is_allowed && gate.await.unwrap_or(true) })
             });
         Ok(context.build())
     }

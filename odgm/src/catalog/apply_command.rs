@@ -25,17 +25,19 @@ pub(super) fn apply_change(
 ) -> CommandResult {
     check_key(state, change)?;
     check_reach(state, change)?;
-    let accepted = apply_command(state, command, index)?;
+    let at_ms = change.audit.as_ref().map_or(0, |entry| entry.at_ms);
+    let accepted = apply_command(state, command, at_ms, index)?;
     classes::check_drained(state, change)?;
     let accepted = keep_order(state, change, accepted, index)?;
     make_space(state, change, accepted)
 }
 
-/// Applies the command at position `index` of the catalog's log. A rejected command changes
-/// nothing.
+/// Applies the command at position `index` of the catalog's log. `at_ms` is the time of an
+/// administrator's command. A rejected command changes nothing.
 pub(super) fn apply_command(
     state: &CatalogState,
     command: &CatalogCommand,
+    at_ms: u64,
     index: u64,
 ) -> CommandResult {
     match command {
@@ -58,7 +60,9 @@ pub(super) fn apply_command(
         CatalogCommand::ChangeConfig(change) => class_config::change(state, change, index),
         CatalogCommand::PruneVersions(prune) => classes::prune_versions(state, prune, index),
         CatalogCommand::ChangeSuspension(change) => class_suspension::change(state, change, index),
-        CatalogCommand::Finalize(version) => cluster_version::finalize(state, *version, index),
+        CatalogCommand::Finalize(version) => {
+            cluster_version::finalize(state, *version, at_ms, index)
+        }
         CatalogCommand::RecordOperation(_) => unchanged(state),
     }
 }

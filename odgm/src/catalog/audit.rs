@@ -57,7 +57,7 @@ mod tests {
             ..AuditedOperation::default()
         };
         let change = CatalogChange::requested(command.clone(), &operation);
-        let accepted = apply_command(&catalog.state, command, catalog.index + 1).unwrap();
+        let accepted = apply_command(&catalog.state, command, 0, catalog.index + 1).unwrap();
         let record = records_of(&change, &accepted).pop();
         assert_eq!(
             records_of(&command.clone().into(), &accepted).pop(),

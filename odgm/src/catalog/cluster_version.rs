@@ -3,6 +3,7 @@
 use oprc_types::catalog::{Founding, Node, NodeState};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
+use oprc_types::version::{ClusterVersion, Feature};
 
 use super::change_set::{CommandResult, put, unchanged};
 use super::state::CatalogState;
@@ -22,9 +23,14 @@ pub(super) fn check_host(founding: Founding, node: &Node) -> Result<(), Problem>
     Err(Problem::new(Code::Conflict, detail).hint("start it with the release of the other hosts"))
 }
 
-/// Makes `version` the active one. A host that is down counts too, because it may return.
-pub(super) fn finalize(state: &CatalogState, version: u32, index: u64) -> CommandResult {
-    let Some(founding) = state.founding.filter(|it| it.cluster_version < version) else {
+/// Makes `version` the active one at `at_ms`. A host that is down counts too, because it may return.
+pub(super) fn finalize(
+    state: &CatalogState,
+    version: u32,
+    at_ms: u64,
+    index: u64,
+) -> CommandResult {
+    let Some(mut founding) = state.founding.filter(|it| it.cluster_version < version) else {
         return unchanged(state);
     };
 
@@ -41,10 +47,11 @@ pub(super) fn finalize(state: &CatalogState, version: u32, index: u64) -> Comman
         return Err(Problem::new(Code::Conflict, detail).hint(hint));
     }
 
-    let founding = Founding {
-        cluster_version: version,
-        ..founding
-    };
+    let has_keys = |version| ClusterVersion(version).has(Feature::TimelessRequestKeys);
+    if has_keys(version) && !has_keys(founding.cluster_version) {
+        founding.timeless_keys_since_ms = at_ms;
+    }
+    founding.cluster_version = version;
     put(state, index, CatalogItem::Founding(founding))
 }
 
@@ -53,7 +60,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::catalog::records::CatalogCommand;
+    use crate::catalog::records::{AuditEntry, CatalogChange, CatalogCommand};
     use crate::catalog::test_catalog::{TestCatalog, node};
 
     fn start(id: u64, cluster_version: u32) -> CatalogCommand {
@@ -85,6 +92,27 @@ mod tests {
         for id in [2, 3] {
             let refusal = catalog.run(&start(id, 40)).unwrap_err();
             assert!(refusal.detail.ends_with("only up to 40"), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn work_from_before_the_finalization_keeps_its_request_keys() {
+        const HOUR_MS: u64 = 3_600_000;
+        let mut catalog = TestCatalog::with_nodes(1);
+        for command in [start(1, 32), CatalogCommand::Finalize(32), start(1, 34)] {
+            catalog.run(&command).unwrap();
+        }
+        assert!(!catalog.view().has_timeless_keys(HOUR_MS));
+
+        for (version, hour) in [(33, 2), (34, 9)] {
+            let mut change = CatalogChange {
+                audit: Some(AuditEntry::default()),
+                ..CatalogCommand::Finalize(version).into()
+            };
+            change.set_time(hour * HOUR_MS);
+            catalog.run_change(&change).unwrap();
+            let applies = |hour| catalog.view().has_timeless_keys(hour * HOUR_MS);
+            assert_eq!([1, 2, 3].map(applies), [false, false, true]);
         }
     }
 }

@@ -25,6 +25,7 @@ fn two_tenants() -> TestCatalog {
         groups: 1,
         partitions: 16,
         cluster_version: 0,
+        timeless_keys_since_ms: 0,
     };
     let mut catalog = TestCatalog::founded(founding, 0);
     for (tenant, hosts) in [("a", 1..=3), ("b", 4..=6)] {

@@ -107,6 +107,7 @@ mod tests {
                 groups,
                 partitions: 16,
                 cluster_version: 0,
+                timeless_keys_since_ms: 0,
             },
             0,
         );

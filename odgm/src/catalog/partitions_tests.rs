@@ -22,6 +22,7 @@ const THREE: Founding = Founding {
     groups: 16,
     partitions: 16,
     cluster_version: 0,
+    timeless_keys_since_ms: 0,
 };
 
 type CommandReply = Result<CatalogReply, Problem>;

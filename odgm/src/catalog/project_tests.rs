@@ -96,7 +96,7 @@ fn audit_log_and_rollback_concern_the_classes_that_have_changed() {
         class("Changed", "three"),
         class("New", "one"),
     ]);
-    let accepted = apply_command(&catalog.state, &command, catalog.index + 1).unwrap();
+    let accepted = apply_command(&catalog.state, &command, 0, catalog.index + 1).unwrap();
     let records = records_of(&command.clone().into(), &accepted);
     let versions: Vec<_> = records.iter().map(|record| record.version).collect();
     assert_eq!(versions, [3, 1]);

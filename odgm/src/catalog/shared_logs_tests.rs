@@ -22,6 +22,7 @@ fn founded() -> TestCatalog {
         groups: 2,
         partitions: 16,
         cluster_version: 0,
+        timeless_keys_since_ms: 0,
     };
     TestCatalog::founded(founding, 3)
 }

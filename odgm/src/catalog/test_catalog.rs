@@ -92,6 +92,7 @@ impl TestCatalog {
                 groups: 1,
                 partitions: 16,
                 cluster_version: 0,
+                timeless_keys_since_ms: 0,
             },
             nodes,
         )

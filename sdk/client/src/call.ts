@@ -159,7 +159,7 @@ export class Call {
       if (hasChanged) return this.#attempt(session, link, position, signal);
     }
 
-    // The server stores no outcomes of functions, so the key does not keep one from running twice.
+    // A function that was interrupted is not finished, so only the application can decide to retry.
     const isRepeatable = target.address.object !== undefined || prepared.method?.readonly;
     if (this.#mayHaveRun && !isRepeatable) error = amended(error, { retryAfterMs: undefined });
     throw await withPayload(link, target, prepared, error, signal);

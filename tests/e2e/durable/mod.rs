@@ -6,6 +6,7 @@ mod bank;
 mod deadlock_prevention;
 mod deterministic_replay;
 mod durable_turns;
+mod keyed_functions;
 pub(crate) mod nested_call_crashes;
 mod nested_calls;
 mod object_lock_effects;

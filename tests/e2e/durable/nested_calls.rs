@@ -6,15 +6,11 @@ use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::messaging::async_invocations::{accepted, decided, later};
-
 embedded!(
     a_transfer_moves_money_or_does_nothing,
     results_and_failures_are_returned,
     functions_are_called_and_call,
     function_with_a_used_key_and_other_arguments_skips_no_call,
-    repeated_function_that_chooses_another_target_skips_no_call,
-    interrupted_function_uses_up_its_attempts,
     failed_turn_keeps_its_nested_effects,
     reentrancy_is_rejected,
     call_depth_is_limited,
@@ -27,7 +23,7 @@ embedded!(
 
 const READONLY: &str = "readonly = [\"peek\", \"peek-function\", \"value\"]";
 
-async fn deploy(server: &Server, limits: &str) -> Class {
+pub(super) async fn deploy(server: &Server, limits: &str) -> Class {
     Class::deploy(
         server,
         "Call",
@@ -38,7 +34,7 @@ async fn deploy(server: &Server, limits: &str) -> Class {
 }
 
 /// The arguments of a call that calls `method` of `to`.
-fn calling(to: &Object, method: &str, payload: &Value) -> Value {
+pub(super) fn calling(to: &Object, method: &str, payload: &Value) -> Value {
     json!({ "class": to.class.name, "id": to.id, "method": method, "payload": payload.to_string() })
 }
 
@@ -212,43 +208,6 @@ async fn function_with_a_used_key_and_other_arguments_skips_no_call(server: Serv
     for (id, calls) in [("a", 2), ("b", 1), ("c", 1)] {
         assert_eq!(class.object(id).fields().await["n"], calls, "{id}");
     }
-}
-
-/// The attack: withdraw once, and deposit with each repetition of the key.
-async fn repeated_function_that_chooses_another_target_skips_no_call(server: Server) {
-    let class = deploy(&server, "").await;
-    let choice = class.object("choice");
-    let pay = json!({ "class": class.name });
-    let nested = json!({ "class": class.name, "function": "pay", "payload": pay.to_string() });
-    let mut paid = 0;
-    for (function, arguments) in [("pay", pay), ("ask-function", nested)] {
-        for is_async in [false, false, true] {
-            choice.invoke("add", json!([1])).await.expect(200);
-            let call = class.function(function).json(&arguments);
-            let call = call.header("idempotency-key", function);
-            if is_async {
-                decided(&class, &accepted(&later(call).send().await)).await;
-            } else {
-                // `ask-function` fails after its call, because a function has no fields.
-                let _ = call.send().await;
-            }
-            paid += 1;
-            let payee = class.object(format!("payee-{paid}"));
-            assert_eq!(payee.fields().await["n"], 1);
-            assert_eq!(class.object("payer").fields().await["n"], -paid);
-        }
-    }
-}
-
-/// Each run repeats the call, so the host must not run the function again without a limit.
-async fn interrupted_function_uses_up_its_attempts(server: Server) {
-    let manifest = "[class.limits]\nwall_ms = 300\n[class.messages]\nattempts = 2";
-    let class = deploy(&server, manifest).await;
-    let mut arguments = calling(&class.object("a"), "add", &json!([1]));
-    arguments["ms"] = json!(60_000);
-    let call = later(class.function("ask-and-linger").json(&arguments));
-    let invocation = decided(&class, &accepted(&call.send().await)).await;
-    assert_eq!(invocation["attempts"], 2, "{invocation}");
 }
 
 async fn failed_turn_keeps_its_nested_effects(server: Server) {

@@ -277,24 +277,23 @@ async fn requests_have_keys(server: Server) {
         panic!("{keys:?}")
     };
     assert!(first.starts_with("oprc-") && first != second, "{keys:?}");
-    // only a deterministic function gets its keys again, and only for the same arguments
+    // A deterministic function runs again, and gets its keys again for the same arguments.
     let deterministic = deploy(&server, "deterministic = [\"fetch\"]", &[origin.url()]).await;
-    for (class, path, has_same_key) in [(&class, "/anew", false), (&deterministic, "/same", true)] {
-        for body in ["a", "b", "a"] {
-            let mut requests = request("POST", origin.url() + path);
-            requests["wish"]["body"] = json!(body);
-            class
-                .function("fetch")
-                .json(&requests)
-                .header("idempotency-key", "order-1")
-                .send()
-                .await
-                .expect(200);
-        }
-        let named: Vec<_> = origin.received(path).iter().map(key).collect();
-        assert_ne!(named[0], named[1]);
-        assert_eq!(named[0] == named[2], has_same_key, "{named:?}");
+    for body in ["a", "b", "a"] {
+        let mut requests = request("POST", origin.url() + "/same");
+        requests["wish"]["body"] = json!(body);
+        let call = deterministic.function("fetch").json(&requests);
+        call.header("idempotency-key", "order-1").send().await.ok();
     }
+    let named: Vec<_> = origin.received("/same").iter().map(key).collect();
+    assert!(named[0] != named[1] && named[0] == named[2], "{named:?}");
+    // Any other function has a stored outcome.
+    let call = class.function("fetch").header("idempotency-key", "order-1");
+    let call = call.json(&request("POST", origin.url() + "/once"));
+    for _ in 0..2 {
+        call.clone().send().await.ok();
+    }
+    assert_eq!(origin.received("/once").len(), 1);
     assert_eq!(key(&origin.received("/own")[0]).unwrap(), "mine");
 }
 

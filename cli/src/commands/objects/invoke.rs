@@ -36,8 +36,7 @@ pub(crate) struct InvokeArgs {
     /// Send and receive bytes (application/octet-stream) instead of JSON
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Deduplicate the call of a method: another call with the same key returns the first result. A
-    /// function runs again
+    /// Deduplicate the call: another call with the same key returns the first result
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
     /// Deadline of the call, such as 5s or 500ms

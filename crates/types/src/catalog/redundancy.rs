@@ -180,6 +180,7 @@ mod tests {
                 groups: 1,
                 partitions: 16,
                 cluster_version: 0,
+                timeless_keys_since_ms: 0,
             });
             Redundancy::of(&view, |_| true, |_, _| false).with_one_copy
         };

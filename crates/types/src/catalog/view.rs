@@ -6,7 +6,7 @@ use super::labels::Labels;
 use super::settings::Schedule;
 use crate::access::{ApiKey, ClassPattern, ClassPatterns};
 use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call_slot};
-use crate::version::ClusterVersion;
+use crate::version::{ClusterVersion, Feature};
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
@@ -74,6 +74,10 @@ pub struct Founding {
     /// The active [`ClusterVersion`]. At first, it is the newest one of the founder.
     #[prost(uint32, tag = "6")]
     pub cluster_version: u32,
+    /// When [`Feature::TimelessRequestKeys`] became active, in milliseconds since the Unix epoch. 0
+    /// if the cluster was founded with that feature, or does not have it yet.
+    #[prost(uint64, tag = "7")]
+    pub timeless_keys_since_ms: u64,
 }
 
 /// A host of the cluster.
@@ -202,6 +206,15 @@ impl CatalogView {
     pub fn version(&self) -> ClusterVersion {
         let active = self.founding.map_or(0, |it| it.cluster_version);
         ClusterVersion(active).max(ClusterVersion::OLDEST)
+    }
+
+    /// Whether [`Feature::TimelessRequestKeys`] applies to a task or message from `begun_ms`. Older
+    /// work must keep the keys that its earlier attempts have sent.
+    pub fn has_timeless_keys(&self, begun_ms: u64) -> bool {
+        /// For the time until all hosts know the version, and for the differences of their clocks.
+        const MARGIN_MS: u64 = 10 * 60_000;
+        let since_ms = self.founding.map_or(0, |it| it.timeless_keys_since_ms);
+        self.version().has(Feature::TimelessRequestKeys) && begun_ms > since_ms + MARGIN_MS
     }
 
     /// The newest version that a host supports, and to which the cluster can be finalised once all

@@ -27,6 +27,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::body_digest::{GeneratedUuids, body_digest, multipart_delimiter};
 use super::exchange::REQUEST_TOO_LARGE;
+use super::timestamps::AttemptTimes;
 use crate::call::CallContext;
 use crate::error::{busy, internal};
 use crate::journal::hash_parts;
@@ -47,6 +48,7 @@ pub(super) struct RequestKeys {
     /// The part that all keys have in common.
     call_hash: Sha256,
     uuids: GeneratedUuids,
+    times: AttemptTimes,
     pause_max: Duration,
     /// The host's memory for buffered requests, in bytes.
     memory: ClassPool,
@@ -87,12 +89,19 @@ impl RequestKeys {
                 salt,
             ]),
             uuids,
+            times: AttemptTimes::default(),
             pause_max: Duration::from_millis(call.limits.wall_ms / 2).clamp(PAUSE_MIN, PAUSE_MAX),
             counts: HashMap::new(),
             counts_memory: memory.reservation(&call.class),
             memory,
             readers: JoinSet::new(),
         }
+    }
+
+    /// Leaves out the timestamps that the attempts of work from `begun_ms` can read from the clock.
+    pub(super) fn without_timestamps(self, begun_ms: Option<u64>) -> Self {
+        let times = begun_ms.map(AttemptTimes::since).unwrap_or_default();
+        Self { times, ..self }
     }
 
     /// Returns the key of the run's request `number`.
@@ -112,14 +121,15 @@ impl RequestKeys {
         if self.counts_memory.grow(COUNT_BYTES).is_err() {
             return std::future::ready(Err(no_memory())).boxed();
         }
-        let target = hash_parts(&[request.method().as_str().as_bytes(), url.as_bytes()]);
+        let url = self.times.mask(url.as_bytes());
+        let target = hash_parts(&[request.method().as_str().as_bytes(), &url]);
         let target: [u8; 32] = target.finalize().into();
         let hash = self.call_hash.clone().chain_update(target);
         let (pass_on, next) = oneshot::channel();
         let earlier = OptionFuture::from(self.counts.insert(target, next));
 
         let delimiter = multipart_delimiter(request.headers());
-        let uuids = self.uuids.clone();
+        let (uuids, times) = (self.uuids.clone(), self.times.clone());
         let memory = self.memory.reservation(self.counts_memory.class());
         let read = Buffer::read(mem::take(request.body_mut()), memory, self.pause_max);
         let (finish, finished) = oneshot::channel();
@@ -130,7 +140,7 @@ impl RequestKeys {
             let mut counts = earlier.await.and_then(Result::ok).unwrap_or_default();
             let buffered = read.map(|(buffer, end)| BufferedRequest {
                 key: end.map(|()| {
-                    let digest = body_digest(&buffer.data, delimiter.as_deref(), &uuids);
+                    let digest = body_digest(&buffer.data, delimiter.as_deref(), &uuids, &times);
                     let count = counts.entry(digest).or_default();
                     *count += 1;
                     numbered_key(hash.chain_update(digest), *count)

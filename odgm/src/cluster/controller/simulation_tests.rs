@@ -57,6 +57,7 @@ impl World {
             groups: 16,
             partitions: 16,
             cluster_version: 0,
+            timeless_keys_since_ms: 0,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         let group = GroupModel {

@@ -93,6 +93,8 @@ impl Guest for Web {
         uuid[6] = uuid[6] & 0x0f | 0x40; // version 4 of RFC 9562
         uuid[8] = uuid[8] & 0x3f | 0x80;
         wish.body = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
+        let now = std::time::UNIX_EPOCH.elapsed().expect("the epoch is past");
+        wish.body += &format!(" at {}", now.as_millis());
         send::told(&wish);
         println!("attempt {} of {}", task.attempt, task.id);
         let amounts = if task.attempt == 1 { [1, 10] } else { [20, 1] };

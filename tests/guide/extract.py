@@ -15,16 +15,21 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 CONTEXTS = tomllib.loads(Path(__file__).with_name("contexts.toml").read_text())
-# The pages on experimental interfaces, whose details are beside their code.
-EXPERIMENTAL = [
-    ROOT / "docs/reference/experimental.md",
-    ROOT / "gateway/src/zenoh_api/README.md",
-    ROOT / "sdk/python/WORKERS.md",
+PAGES = [
+    "docs/start/cargo-component.md",
+    "docs/build/*.md",
+    "docs/call/*.md",
+    "docs/reference/components.md",
+    "docs/reference/experimental.md",
+    "docs/reference/workflows.md",
+    "gateway/src/zenoh_api/README.md",
+    "sdk/python/WORKERS.md",
 ]
 
 
 def blocks(page: Path, language: str) -> list[str]:
-    return re.findall(rf"(?ms)^```{language}\b.*?\n(.*?)^```", page.read_text())
+    """Leaves out files in subfolders, such as `file=src/lib.rs`, which need their own project."""
+    return re.findall(rf"(?ms)^```{language}(?: file=[^/\n]+)?\n(.*?)^```", page.read_text())
 
 
 def fill(context: str, snippets: list[str]) -> str:
@@ -38,7 +43,7 @@ def modules(language: str) -> dict[str, str]:
     """Returns the source of each page with snippets, by the name of its module."""
     contexts = dict(CONTEXTS[language])
     sources = {}
-    for page in sorted([*ROOT.glob("docs/build/*.md"), *ROOT.glob("docs/call/*.md"), *EXPERIMENTAL]):
+    for page in sorted(page for pattern in PAGES for page in ROOT.glob(pattern)):
         if snippets := blocks(page, language):
             name = f"{page.parent.name}-{page.stem}"
             sources[name.replace("-", "_")] = fill(contexts.pop(name, ""), snippets)
@@ -60,7 +65,7 @@ def write_rust(folder: Path) -> None:
     (folder / "Cargo.toml").write_text(manifest)
     for file in template / "Cargo.lock", ROOT / "wit/odgm.wit", *ROOT.glob("host/wit/keyvalue/*"):
         shutil.copy(file, folder)
-    (folder / "counter.wit").write_text(blocks(ROOT / "docs/build/components.md", "wit")[0])
+    (folder / "counter.wit").write_text(blocks(ROOT / "docs/start/cargo-component.md", "wit")[0])
 
     sources = {"shop": CONTEXTS["shop"]["rust"], **modules("rust")}
     declarations = "".join(f"mod {name};\n" for name in sources)

@@ -3,7 +3,7 @@
 //!
 //! The section is the last one. It has one line of JSON that lists the files, and then their
 //! contents in that order, each with a compressed copy if that is much smaller.
-//! `docs/reference/declarations.md` has the format.
+//! `docs/reference/components.md` has the format.
 
 use std::collections::HashMap;
 use std::ops::Range;

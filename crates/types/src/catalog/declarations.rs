@@ -1,6 +1,6 @@
 //! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which
 //! class has which interface, which methods are read-only, atomic, tasks, workflows or public, and
-//! their schemas and documentation. `docs/reference/declarations.md` has the format. A component
+//! their schemas and documentation. `docs/reference/components.md` has the format. A component
 //! can also return it from `oprc:odgm/declared-classes.describe`.
 
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //!
 //! Each method has one [`MethodSchema`]. Its component declares it, or the host derives it from
 //! WIT. OpenAPI, MCP, generated clients, the console and the check of a deployment read only that.
-//! `docs/reference/declarations.md` has the format.
+//! `docs/reference/components.md` has the format.
 
 mod compatibility;
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Rewrites a schema of `schemars` with the keywords that the host enforces, which
-//! `docs/reference/declarations.md` lists.
+//! `docs/reference/components.md` lists.
 //!
 //! There, a schema is a reference, a union, or one type with its constraints. `schemars` combines
 //! them, as for a flattened enum. So each combination is multiplied out into one union.

@@ -9,7 +9,7 @@ const ROOT = "../../../..";
 const PAGES = `${ROOT}/docs/build`;
 const PROJECT = "target/guide";
 
-/** The pages about workflows show parts of a method of this class. */
+/** The page about workflows shows parts of a method of this class. */
 const inWorkflow = (code) => `
   import { emit, type Flow, remote, StepError } from "oprc-sdk";
   import type { Stock } from "./stock";
@@ -54,7 +54,7 @@ test("the classes and workflows of the guide compile in a new project", () => {
       const name = /^export (?:default )?class (\w+)/m.exec(code)?.[1];
       // Other pages import `Stock` from "./stock".
       if (name) {
-        writeFileSync(`${PROJECT}/src/${name === "Stock" ? "stock" : `${page}-${name}`}.ts`, code);
+        writeFileSync(`${PROJECT}/src/${name === "Stock" ? "stock" : `${page}-${index}`}.ts`, code);
       } else if (page.includes("workflow")) {
         writeFileSync(`${PROJECT}/src/${page}-${index}.ts`, inWorkflow(code));
       }

@@ -14,9 +14,15 @@ pub(crate) struct JwtArgs {
     /// repeated
     ///
     /// The users of the first issuer have their subject as their id, and the others ISSUER#SUBJECT.
-    /// So add an issuer at the end.
+    /// The cluster records the first issuer, and refuses another one. So add an issuer at the end.
     #[arg(long, value_name = "ISSUER", value_delimiter = ',')]
     pub(crate) jwt_issuer: Vec<String>,
+    /// Earlier first issuer, whose users the present first issuer takes over
+    ///
+    /// Use it only if both give each person the same subject, as after a change of the provider's
+    /// URL.
+    #[arg(long, value_name = "ISSUER")]
+    pub(crate) jwt_replaces_issuer: Option<String>,
     /// Accepted value of the claim `aud`; rejects JWTs that the issuer made for other services; can
     /// be repeated
     #[arg(long, value_name = "AUDIENCE", value_delimiter = ',')]
@@ -94,6 +100,7 @@ impl JwtArgs {
         let config = |(index, keys)| JwtConfig {
             keys,
             issuer: String::clone(issuers[index]),
+            replaces: self.jwt_replaces_issuer.clone().filter(|_| index == 0),
             audiences: self.jwt_audience.clone(),
             public_url: self.public_url.clone(),
             subject_claim: or_default(self.jwt_subject_claim.as_deref(), JwtConfig::SUBJECT_CLAIM),
@@ -114,6 +121,7 @@ impl JwtArgs {
         let flags = [
             (!self.jwt_jwks.is_empty(), "--jwt-jwks"),
             (!self.jwt_issuer.is_empty(), "--jwt-issuer"),
+            (self.jwt_replaces_issuer.is_some(), "--jwt-replaces-issuer"),
             (!self.jwt_audience.is_empty(), "--jwt-audience"),
             (self.public_url.is_some(), "--public-url"),
             (self.jwt_scopes_claim.is_some(), "--jwt-scopes-claim"),

@@ -72,6 +72,10 @@ fn of_one_subject(op: &Op) -> Option<AuditedOperation> {
             json!({ "group": split.group, "partitions": split.partitions }),
         ),
         Op::Finalize(_) => new("finalize", Value::Null),
+        Op::RecordIssuer(record) => new(
+            "record-issuer",
+            json!({ "issuer": record.issuer, "replaces": record.replaces }),
+        ),
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeGrid(change) => of_grid(change)?,
         Op::ChangeConfig(change) => of_config(change),

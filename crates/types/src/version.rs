@@ -105,6 +105,13 @@ pub enum Feature {
     FunctionOutcomes,
     /// The `Idempotency-Key` of an HTTP request does not depend on the timestamps in the request.
     TimelessRequestKeys,
+    /// `authorize` decides about the nested calls that are made for a client, and `allow.as_class`
+    /// lists the exceptions.
+    NestedAuthorization,
+    /// Reads report when their fields expire, and events report a change of that time.
+    ExpiringReads,
+    /// The catalog records the JWT issuer whose subjects are the ids of users.
+    FirstIssuer,
 }
 
 impl Feature {
@@ -112,7 +119,11 @@ impl Feature {
     pub const fn since(self) -> ClusterVersion {
         match self {
             Self::WordSearch => ClusterVersion(32),
-            Self::FunctionOutcomes | Self::TimelessRequestKeys => ClusterVersion(33),
+            Self::FunctionOutcomes
+            | Self::TimelessRequestKeys
+            | Self::NestedAuthorization
+            | Self::ExpiringReads
+            | Self::FirstIssuer => ClusterVersion(33),
         }
     }
 }

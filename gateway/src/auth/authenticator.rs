@@ -9,6 +9,7 @@ use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use oprc_mesh::Directory;
 use oprc_types::access::{
     Action, ApiKey, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token, TokenHash, bearer_token,
+    issuer_number,
 };
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
@@ -20,7 +21,7 @@ use tokio::time::sleep;
 use super::caller::{Caller, Principal};
 use super::errors::{
     invalid_made_up_user, jwt_rejected, keys_not_loaded, malformed, needs_token, no_made_up_users,
-    unauthenticated, unconfirmed,
+    other_first_issuer, unauthenticated, unconfirmed,
 };
 use super::jwt::{IssuerKeysError, JwtConfig, JwtRejection, JwtVerifier, is_made_up, made_up_user};
 use super::permission::Permission;
@@ -40,6 +41,8 @@ pub(crate) struct Authenticator {
     key_index: RwLock<Arc<KeyIndex>>,
     /// One for each issuer.
     jwt: Vec<Arc<JwtVerifier>>,
+    /// The [`issuer_number`] of the first one.
+    first_issuer: Option<u64>,
     /// The limits of made-up users; `None` if there are no such users.
     made_up_users: Option<RateLimits>,
 }
@@ -73,6 +76,7 @@ impl Authenticator {
             .map(verifier)
             .collect::<Result<_, _>>()?;
         Ok(Self {
+            first_issuer: (access.issuers().first()).map(|first| issuer_number(&first.issuer)),
             access,
             all_scopes: Arc::new(Scopes::all()),
             root_name: caller_name(ROOT_KEY),
@@ -171,7 +175,23 @@ impl Authenticator {
         if !token.is_valid_at(path) {
             return Err(jwt_rejected(&JwtRejection::OtherPath));
         }
+        self.check_first_issuer(view)?;
         Ok(Caller::of_token(token))
+    }
+
+    /// Checks that this gateway gives the users of each issuer the ids that the cluster knows them
+    /// by. The subjects of the first issuer are ids without a prefix.
+    ///
+    /// # Errors
+    /// `unavailable` if the cluster has recorded another first issuer, or the catalog is not loaded.
+    fn check_first_issuer(&self, view: &CatalogView) -> Result<()> {
+        if view.revision == 0 {
+            return Err(keys_not_loaded("the first JWT issuer of the cluster"));
+        }
+        match view.founding.and_then(|founding| founding.first_issuer) {
+            recorded @ Some(_) if recorded != self.first_issuer => Err(other_first_issuer()),
+            _ => Ok(()),
+        }
     }
 
     /// Identifies the sender of a request to the HTTP handler of a class. On a public path,
@@ -321,6 +341,7 @@ impl Authenticator {
                 .find_key(token, view, now_ms())
                 .ok_or_else(|| unauthenticated("the API key has expired or was revoked")),
             (Some(Principal::Jwt(token)), Some(jwt)) => {
+                self.check_first_issuer(view)?;
                 jwt.revalidate(token, now_ms())
                     .map_err(|rejection| jwt_rejected(&rejection))?;
                 Ok(caller.clone())

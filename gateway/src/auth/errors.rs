@@ -75,6 +75,17 @@ pub(super) fn jwt_rejected(rejection: &JwtRejection) -> ApiError {
         .execution(Execution::NotRun)
 }
 
+/// The first issuer of this gateway is not the one that the cluster has recorded.
+pub(crate) fn other_first_issuer() -> ApiError {
+    let detail = "the gateway accepts no JWT, because its first --jwt-issuer is not the one that the \
+                  cluster has recorded; the users of one provider would get the objects of another's";
+    let hint = "the operator must name the recorded issuer first; if a provider has only changed \
+                its URL, --jwt-replaces-issuer names the old one";
+    ApiError::new(Code::Unavailable, detail)
+        .hint(hint)
+        .execution(Execution::NotRun)
+}
+
 /// The token is that of a made-up user, and this gateway has none.
 pub(super) fn no_made_up_users() -> ApiError {
     unauthenticated("this server has no made-up users").hint(

@@ -177,12 +177,12 @@ async fn jwt_is_accepted_besides_api_keys() {
     assert!(
         error.problem().detail.contains("the token") && error.problem().detail.ends_with("admin")
     );
-    // a JWT needs no catalog
+    // only the catalog tells whether the issuer is the recorded one
     let token = issuer.sign(&valid_claims(&[]));
     assert!(
         authenticate(&authenticator, &token, &CatalogView::default())
             .await
-            .is_ok()
+            .is_err_and(|error| error.problem().kind() == Code::Unavailable)
     );
     let operator = authenticate(&authenticator, root().reveal(), &view)
         .await

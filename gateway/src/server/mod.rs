@@ -3,6 +3,7 @@
 
 mod backpressure;
 mod connection;
+mod first_issuer;
 mod http2_idle;
 mod sites;
 
@@ -28,6 +29,7 @@ use tower::service_fn;
 
 use self::backpressure::AcceptPacer;
 use self::connection::Acceptor;
+use self::first_issuer::record_first_issuer;
 use crate::auth::{Access, Authenticator, IssuerKeysError, report_unconfirmed_keys};
 use crate::config::GatewayConfig;
 use crate::config::sites::SiteAddress;
@@ -209,7 +211,7 @@ impl Gateway {
 }
 
 /// Starts the tasks that keep certificates, keys and connections up to date until the shutdown.
-fn spawn_background_tasks(state: &GatewayState, tls: Option<&Arc<Tls>>) {
+fn spawn_background_tasks(state: &Arc<GatewayState>, tls: Option<&Arc<Tls>>) {
     let reports = state.connections.clone().report(state.mesh.clone());
     let mut tasks = vec![reports.boxed()];
     if let Some(tls) = tls {
@@ -222,6 +224,7 @@ fn spawn_background_tasks(state: &GatewayState, tls: Option<&Arc<Tls>>) {
     tasks.extend(state.authenticator.refresh_keys().map(FutureExt::boxed));
     if matches!(state.config.access, Access::Keys { .. }) {
         tasks.push(report_unconfirmed_keys(state.mesh.clone()).boxed());
+        tasks.push(record_first_issuer(state.clone()).boxed());
     }
     let until_shutdown = state
         .shutdown

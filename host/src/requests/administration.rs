@@ -60,6 +60,9 @@ pub(crate) async fn change_catalog(
         Op::SplitGroup(split) => answer_to(&split)(Revision {
             revision: catalog.split_group(split, description).await?,
         }),
+        Op::RecordIssuer(record) => answer_to(&record)(Revision {
+            revision: catalog.record_issuer(record, description).await?,
+        }),
         Op::Finalize(request) => answer_to(&request)(finalize(host, description).await?),
         Op::ChangeGrid(change) => {
             answer_to(&change)(change_grid(host, turns, change, description, deadline).await?)

@@ -366,6 +366,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::SplitGroup(split) => ("split", format!("group {}", split.group)),
         Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
         Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
+        Op::RecordIssuer(record) => ("record the issuer", record.issuer.clone()),
         Op::Finalize(_) => ("finalize", "the cluster".to_owned()),
         // requests between hosts: the part that sends them names the operation
         Op::Peer(_) => ("", String::new()),

@@ -10,8 +10,8 @@ use super::class_quota::make_space;
 use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
-    api_keys, canary, class_config, class_suspension, classes, cluster_version, grids, lost_hosts,
-    nodes, partitions, rollback, standby_indexes,
+    api_keys, canary, class_config, class_suspension, classes, cluster_version, first_issuer,
+    grids, lost_hosts, nodes, partitions, rollback, standby_indexes,
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
@@ -63,6 +63,7 @@ pub(super) fn apply_command(
         CatalogCommand::Finalize(version) => {
             cluster_version::finalize(state, *version, at_ms, index)
         }
+        CatalogCommand::RecordIssuer(record) => first_issuer::record(state, record, index),
         CatalogCommand::RecordOperation(_) => unchanged(state),
     }
 }

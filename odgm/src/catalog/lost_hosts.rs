@@ -108,6 +108,7 @@ mod tests {
                 partitions: 16,
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
+                first_issuer: None,
             },
             0,
         );

@@ -24,6 +24,7 @@ mod classes_tests;
 mod cluster_version;
 mod compatibility;
 mod data_rollback;
+mod first_issuer;
 mod grids;
 #[cfg(test)]
 mod grids_tests;

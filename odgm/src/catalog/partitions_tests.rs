@@ -23,6 +23,7 @@ const THREE: Founding = Founding {
     partitions: 16,
     cluster_version: 0,
     timeless_keys_since_ms: 0,
+    first_issuer: None,
 };
 
 type CommandReply = Result<CatalogReply, Problem>;

@@ -23,6 +23,7 @@ fn founded() -> TestCatalog {
         partitions: 16,
         cluster_version: 0,
         timeless_keys_since_ms: 0,
+        first_issuer: None,
     };
     TestCatalog::founded(founding, 3)
 }

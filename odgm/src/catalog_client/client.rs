@@ -12,7 +12,7 @@ use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
 use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, Deployed,
-    DeploymentStart, Empty, PruneVersions, ReadAuditLog, SplitGroup,
+    DeploymentStart, Empty, PruneVersions, ReadAuditLog, RecordIssuer, SplitGroup,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -410,6 +410,19 @@ impl Catalog {
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
         let command = CatalogCommand::Finalize(version.0);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Records the first JWT issuer. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `conflict` if the catalog has another one; `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn record_issuer(
+        &self,
+        record: RecordIssuer,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::RecordIssuer(record);
         Ok(self.request(command, operation).await?.revision)
     }
 

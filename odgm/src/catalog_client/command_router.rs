@@ -297,6 +297,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::PruneVersions(_)
         | CatalogCommand::PrepareIndexes(_)
         | CatalogCommand::Finalize(_)
+        | CatalogCommand::RecordIssuer(_)
         // Rather two records than none.
         | CatalogCommand::RecordOperation(_) => true,
         // The second attempt to revoke a key would fail with `not-found`.

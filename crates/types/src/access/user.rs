@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr};
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use sha2::{Digest as _, Sha256};
 
 use super::api_key::{JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
 use crate::error::{Code, Problem};
@@ -36,6 +37,12 @@ pub fn user_id(caller: &str) -> Cow<'_, str> {
         Some(escaped) => percent_decode_str(escaped).decode_utf8_lossy(),
         None => Cow::Borrowed(caller),
     }
+}
+
+/// Returns the number by which the catalog knows a JWT issuer: the first 64 bits of its SHA-256.
+pub fn issuer_number(issuer: &str) -> u64 {
+    let digest = Sha256::digest(issuer.as_bytes());
+    u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()) // it has 32 bytes
 }
 
 /// Returns the name under which a visitor with this address has its share of a limit. One
@@ -81,6 +88,11 @@ mod tests {
         assert_eq!(user_id("key:ci"), "key:ci");
         assert_eq!(jwt_caller("key:ci"), None);
         assert_eq!(user_id(&jwt_caller("key%3Aci").unwrap()), "key%3Aci");
+    }
+
+    #[test]
+    fn number_of_an_issuer_never_changes() {
+        assert_eq!(issuer_number("abc"), 0xba78_16bf_8f01_cfea);
     }
 
     /// The ids of a caller's calls contain its name.

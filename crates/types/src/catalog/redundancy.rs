@@ -181,6 +181,7 @@ mod tests {
                 partitions: 16,
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
+                first_issuer: None,
             });
             Redundancy::of(&view, |_| true, |_, _| false).with_one_copy
         };

@@ -78,6 +78,10 @@ pub struct Founding {
     /// if the cluster was founded with that feature, or does not have it yet.
     #[prost(uint64, tag = "7")]
     pub timeless_keys_since_ms: u64,
+    /// The [`crate::access::issuer_number`] of the JWT issuer whose subjects are the ids of users;
+    /// absent until a gateway has had an issuer. `Feature::FirstIssuer`.
+    #[prost(fixed64, optional, tag = "12")]
+    pub first_issuer: Option<u64>,
 }
 
 /// A host of the cluster.

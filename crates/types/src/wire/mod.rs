@@ -89,7 +89,8 @@ pub use invocations::{
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, Finalize, Finalized, JoinFault, LeaderAnnouncement, Leadership, NodeStatus,
-    ReadCatalog, ReadStatus, ReplicaStatus, SetHost, SplitGroup, StalledReplica, WorkerStatus,
+    ReadCatalog, ReadStatus, RecordIssuer, ReplicaStatus, SetHost, SplitGroup, StalledReplica,
+    WorkerStatus,
 };
 pub use objects::{
     AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,

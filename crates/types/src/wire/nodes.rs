@@ -120,6 +120,17 @@ pub struct SplitGroup {
     pub partitions: u64,
 }
 
+/// Records the JWT issuer whose subjects are the ids of users. `Feature::FirstIssuer`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RecordIssuer {
+    /// The value of its claim `iss`.
+    #[prost(string, tag = "1")]
+    pub issuer: String,
+    /// The issuer whose users it takes over. If the catalog has any other one, nothing changes.
+    #[prost(string, optional, tag = "2")]
+    pub replaces: Option<String>,
+}
+
 /// Makes the newest version of the hosts the active one.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Finalize {}

@@ -23,7 +23,8 @@ use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
 use super::nodes::{
-    CatalogRead, Finalize, Finalized, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitGroup,
+    CatalogRead, Finalize, Finalized, NodeStatus, ReadCatalog, ReadStatus, RecordIssuer, SetHost,
+    SplitGroup,
 };
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
@@ -146,6 +147,9 @@ pub enum Op {
     /// Raise the active cluster version.
     #[prost(message, tag = "190")]
     Finalize(Finalize),
+    /// Record the first JWT issuer. `Feature::FirstIssuer`.
+    #[prost(message, tag = "205")]
+    RecordIssuer(RecordIssuer),
     /// Change the catalog, and record that in the audit log; answered like the operation that it
     /// contains.
     #[prost(message, tag = "90")]
@@ -224,7 +228,7 @@ pub struct AuditedRequest {
     /// The operation; absent if the sender is newer than this build.
     #[prost(
         oneof = "Op",
-        tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103, 173, 190"
+        tags = "17, 18, 23, 24, 25, 70, 72, 86, 96, 103, 173, 190, 205"
     )]
     pub op: Option<Op>,
 }
@@ -367,6 +371,9 @@ pub enum Answer {
     /// Of [`Op::Finalize`].
     #[prost(message, tag = "190")]
     Finalized(Finalized),
+    /// Of [`Op::RecordIssuer`]. `Feature::FirstIssuer`.
+    #[prost(message, tag = "205")]
+    IssuerRecorded(Revision),
     /// Of [`Op::SplitGroup`].
     #[prost(message, tag = "86")]
     GroupSplit(Revision),

@@ -24,11 +24,11 @@ use super::{
     QueryObjects, QueryPage, ReadActivity, ReadAuditLog, ReadCatalog, ReadChecksum, ReadChunk,
     ReadConfig, ReadDecision, ReadDeployment, ReadEntries, ReadEvents, ReadField, ReadInvocation,
     ReadLogs, ReadPiece, ReadResponse, ReadResponseHead, ReadStatistics, ReadStatus,
-    RebuildPermits, RemoveClass, ReportConnections, ReportStates, RequestRebuild, ResponsePiece,
-    Revision, Rollback, SendState, SetHost, SplitGroup, StatePiece, Submit, Transaction,
-    TransactionRequest, TransactionResult, TransactionStep, TransactionStepResult, TryUpgrade,
-    TryWorkflows, UpgradeTried, WorkChanged, WorkPage, WorkflowsTried, WriteObject, WriteUpload,
-    Written,
+    RebuildPermits, RecordIssuer, RemoveClass, ReportConnections, ReportStates, RequestRebuild,
+    ResponsePiece, Revision, Rollback, SendState, SetHost, SplitGroup, StatePiece, Submit,
+    Transaction, TransactionRequest, TransactionResult, TransactionStep, TransactionStepResult,
+    TryUpgrade, TryWorkflows, UpgradeTried, WorkChanged, WorkPage, WorkflowsTried, WriteObject,
+    WriteUpload, Written,
 };
 use crate::access::ChangeKey;
 use crate::error::{Code, Execution, Problem};
@@ -151,6 +151,7 @@ protocol! {
     ReportConnections(ReportConnections) => ConnectionsReported(Empty),
     SplitGroup(SplitGroup) => GroupSplit(Revision),
     Finalize(Finalize) => Finalized(Finalized),
+    RecordIssuer(RecordIssuer) => IssuerRecorded(Revision),
     RecordOperation(AuditedOperation) => OperationRecorded(Empty),
     ReadAuditLog(ReadAuditLog) => AuditLog(AuditPage),
     Backup(BackupRequest) => Backup(BackupResult),

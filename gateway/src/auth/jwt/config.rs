@@ -12,6 +12,8 @@ pub struct JwtConfig {
     pub keys: KeySource,
     /// Required value of claim `iss`.
     pub issuer: String,
+    /// For the first issuer: the earlier first issuer, whose users this one takes over.
+    pub replaces: Option<String>,
     /// Claim `aud`, which may be an array, must have one of these values. That rejects tokens that
     /// the issuer created for other services. A token without `aud` needs one in `client_id`.
     pub audiences: Vec<String>,

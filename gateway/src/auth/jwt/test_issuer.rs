@@ -128,6 +128,7 @@ pub(crate) fn config(keys: KeySource) -> JwtConfig {
         subject_claim: "sub".into(),
         user_prefix: String::new(),
         other_prefixes: Vec::new(),
+        replaces: None,
         scopes_claim: Some("scope".into()),
         scope_prefix: String::new(),
         rate_limits: RateLimits::default(),

@@ -371,6 +371,7 @@ impl FakeHost {
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
             Op::ChangeGrid(_) => Answer::GridChanged(revision()),
             Op::Finalize(_) => Answer::Finalized(oprc_types::wire::Finalized::default()),
+            Op::RecordIssuer(_) => Answer::IssuerRecorded(revision()),
             Op::SplitGroup(_) => Answer::GroupSplit(revision()),
             Op::Peer(_)
             | Op::CancelCall(_)

@@ -8,7 +8,7 @@ use oprc_types::catalog::{ClassSettings, Founding, Index, Method, Node, NodeStat
 use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{
     AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, DeploymentStart, Empty,
-    PruneVersions,
+    PruneVersions, RecordIssuer,
 };
 
 use super::audit::AuditEntry;
@@ -18,7 +18,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 30"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -135,6 +135,9 @@ pub(crate) enum CatalogCommand {
     /// Make this cluster version the active one, unless a later one is.
     #[prost(uint32, tag = "23")]
     Finalize(u32),
+    /// Record the first JWT issuer. `Feature::FirstIssuer`.
+    #[prost(message, tag = "30")]
+    RecordIssuer(RecordIssuer),
 }
 
 /// Changes of classes that take effect at the same revision.

@@ -319,6 +319,7 @@ impl Bootstrap {
             partitions: self.config.partitions.unwrap_or(DEFAULT_GRID_PARTITIONS),
             cluster_version: ClusterVersion::newest().0,
             timeless_keys_since_ms: 0,
+            first_issuer: None,
         };
         let mut log = WaitLog::default();
         while let Err(problem) = self.catalog.found(founding).await {

@@ -58,6 +58,7 @@ impl World {
             partitions: 16,
             cluster_version: 0,
             timeless_keys_since_ms: 0,
+            first_issuer: None,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         let group = GroupModel {

@@ -1,23 +1,24 @@
 //! What every handler needs, whatever the protocol: the gateway, the caller and the deadline.
 
 use std::borrow::Cow;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::Extensions;
 use axum::http::request::Parts;
+use futures::{Stream, StreamExt as _};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
-use oprc_types::wire::Operation;
+use oprc_types::wire::{Admission, Operation};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::auth::{Caller, Permission};
+use crate::auth::{Caller, Permission, Rights};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::limits::Share;
@@ -172,10 +173,58 @@ impl Context {
             mesh,
             ..
         } = &*self.state;
-        let caller = || self.newest_caller().into_owned();
-        authenticator
-            .permission_lost(caller, action, class, mesh.directory())
-            .await
+        loop {
+            let context = Self {
+                caller: self.newest_caller().into_owned(),
+                ..self.clone()
+            };
+            let caller = || self.newest_caller().into_owned();
+            let lost = authenticator.permission_lost(caller, action, class, mesh.directory());
+            tokio::select! {
+                error = lost => return error,
+                () = context.renewal(Caller::scopes) => {}
+            }
+        }
+    }
+
+    /// Passes on `items` until the caller loses the permission for `action` in `class`. Each item is
+    /// checked, because [`Self::permission_lost`] notices the expiry of a token up to a second late.
+    pub(crate) fn while_permitted<S: Stream>(
+        &self,
+        action: Action,
+        class: &ClassName,
+        items: S,
+    ) -> impl Stream<Item = S::Item> + use<S> {
+        let (context, name) = (self.clone(), class.clone());
+        let lost = async move { context.permission_lost(action, &name).await };
+        let (context, name) = (self.clone(), class.clone());
+        let is_permitted = move || context.check(Permission::InClass(action, &name)).is_ok();
+        items
+            .take_while(move |_| ready(is_permitted()))
+            .take_until(lost)
+    }
+
+    /// Whether the caller's credentials are still valid, and have these rights.
+    pub(crate) fn has_rights(&self, rights: &Rights) -> bool {
+        self.present_caller()
+            .is_ok_and(|caller| caller.rights() == *rights)
+    }
+
+    /// Whether the caller needs no consent of `authorize` in `class`, with its present credentials.
+    pub(crate) fn is_trusted(&self, class: &ClassName) -> bool {
+        self.present_caller()
+            .is_ok_and(|caller| caller.admission(class) == Admission::Trusted)
+    }
+
+    /// Waits until [`Self::renew`] has brought credentials that need the consent of `authorize` in
+    /// `class`. Cancel safe.
+    pub(crate) async fn trust_lost(&self, class: &ClassName) {
+        let Some(renewed) = &self.renewed else {
+            return pending().await;
+        };
+        let mut callers = renewed.subscribe();
+        let is_asked = |caller: &Caller| caller.admission(class) != Admission::Trusted;
+        drop(callers.wait_for(is_asked).await); // never closed, because `self` has a sender
     }
 
     /// Admits a call within the limits of `class`. Unknown classes share one entry, so that made-up

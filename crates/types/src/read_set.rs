@@ -16,6 +16,10 @@ pub struct ReadSet {
     /// The run has read the time of day, so its outcome can change without a commit.
     #[prost(bool, tag = "4")]
     pub has_clock: bool,
+    /// The time from a read until its field expires, in milliseconds; the shortest one of the run.
+    /// No commit marks that moment. `Feature::ExpiringReads`.
+    #[prost(uint64, optional, tag = "5")]
+    pub expires_in_ms: Option<u64>,
 }
 
 /// Some of the commits in one class.

@@ -27,6 +27,13 @@ pub(crate) struct Caller {
     pub(super) user_path: Option<Arc<PublicPath>>,
 }
 
+/// What a decision about a caller depends on besides its name. A renewed token can change it.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Rights {
+    claims: Bytes,
+    scopes: Arc<Scopes>,
+}
+
 /// A caller that anyone may be able to become, so that it gets only a share of each limit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Consumer<'a> {
@@ -166,6 +173,14 @@ impl Caller {
     /// The scopes of the caller's key or JWT.
     pub(crate) fn scopes(&self) -> Arc<Scopes> {
         self.scopes.clone()
+    }
+
+    /// The claims and the scopes together.
+    pub(crate) fn rights(&self) -> Rights {
+        Rights {
+            claims: self.claims(),
+            scopes: self.scopes(),
+        }
     }
 
     /// The public part of the caller's token, if the catalog has its key.

@@ -18,8 +18,10 @@ mod unconfirmed_keys;
 mod visitor;
 
 pub(crate) use authenticator::Authenticator;
-pub(crate) use caller::{Caller, Consumer};
-pub(crate) use errors::{keys_not_loaded, needs_token, not_public, page_needs_token};
+pub(crate) use caller::{Caller, Consumer, Rights};
+pub(crate) use errors::{
+    keys_not_loaded, needs_token, not_public, other_first_issuer, page_needs_token,
+};
 pub use jwt::{
     IssuerKeysError, JwtConfig, KeySource, KeySourceError, MADE_UP_USER_PREFIX, PublicUrl,
     PublicUrlError,

@@ -95,12 +95,9 @@ pub(crate) async fn subscribe(
         Some((subscriber.next().await, subscriber))
     });
 
-    let context = context.clone();
-    let class = class.clone();
-    let action = request.action;
-    let denied = async move { context.permission_lost(action, &class).await };
+    let items = context.while_permitted(request.action, class, items);
     let end = stream::once(ready(Item::End(StreamEnd::Denied)));
-    Ok(until_end(items.take_until(denied).chain(end)))
+    Ok(until_end(items.chain(end)))
 }
 
 /// Leases a hub that reads the partition of `object`, or else all of the class. Returns these too.

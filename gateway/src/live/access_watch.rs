@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::wire::{Admission, Event, ObjectAction, Tag};
+use oprc_types::wire::{Event, ObjectAction, Tag};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -23,8 +23,14 @@ use crate::error::{ApiError, Result};
 use crate::events::Hubs;
 use crate::state::GatewayState;
 
-/// The right of one caller to be connected to one object. Empty if the caller needs none.
-pub(crate) struct AccessWatch(Option<Checks>);
+/// The right of one caller to be connected to one object.
+pub(crate) struct AccessWatch {
+    context: Context,
+    hubs: Arc<Hubs>,
+    call: Arc<LiveCall>,
+    /// `None` as long as the scopes of the caller make `authorize` needless.
+    checks: Option<Checks>,
+}
 
 struct Checks {
     state: watch::Receiver<State>,
@@ -128,39 +134,48 @@ impl AccessWatch {
         object: &ObjectId,
         method: &str,
     ) -> Result<Self> {
-        if context.caller.admission(class) == Admission::Trusted {
-            return Ok(Self(None));
-        }
-
         let call = LiveCall {
             class: class.clone(),
             object: Some(object.clone()),
             method: MethodName::parse(method)?,
             payload: Bytes::new(),
         };
-        let runs = Runs::new(
-            context,
-            hubs.clone(),
-            call.into(),
-            Part::Verdict,
-            Vec::new(),
-        );
-        let mut runs = runs.await?;
-        let mut life = Life::default();
-        let first = ask(&mut runs, &mut life).await.map_err(|end| end.error())?;
+        let mut watch = Self {
+            context: context.clone(),
+            hubs: hubs.clone(),
+            call: call.into(),
+            checks: None,
+        };
+        watch.start_if_needed().await?;
+        Ok(watch)
+    }
 
-        let (sender, state) = watch::channel(first);
+    /// Begins to ask `authorize`, unless the present token of the caller makes that needless. Cancel
+    /// safe.
+    async fn start_if_needed(&mut self) -> Result<()> {
+        if self.checks.is_some() || self.context.is_trusted(&self.call.class) {
+            return Ok(());
+        }
+        let (hubs, call) = (self.hubs.clone(), self.call.clone());
+        // boxed, so that an open stream uses little memory
+        let runs = Runs::new(&self.context, hubs, call, Part::Verdict, Vec::new());
+        let mut runs = Box::pin(runs).await?;
+        let mut life = Life::default();
+        let first = Box::pin(ask(&mut runs, &mut life)).await;
+
+        let (sender, state) = watch::channel(first.map_err(|end| end.error())?);
         let task = tokio::spawn(keep_asking(runs, life, sender));
-        Ok(Self(Some(Checks {
+        self.checks = Some(Checks {
             state,
-            gateway: context.state.clone(),
+            gateway: self.context.state.clone(),
             _task: AbortOnDropHandle::new(task),
-        })))
+        });
+        Ok(())
     }
 
     /// The incarnation of the object that has agreed last. `None` if no existing one was asked.
     pub(crate) fn incarnation(&self) -> Option<u64> {
-        let seen = self.0.as_ref()?.state.borrow().last.seen;
+        let seen = self.checks.as_ref()?.state.borrow().last.seen;
         (seen.version > 0).then_some(seen.incarnation)
     }
 
@@ -169,10 +184,11 @@ impl AccessWatch {
     /// # Errors
     /// `denied`; `not-found` if the object is deleted; and why it cannot answer.
     pub(crate) async fn confirm(&mut self, event: &Event) -> Result<()> {
-        let Some(checks) = &mut self.0 else {
+        let arrived = Instant::now();
+        self.start_if_needed().await?;
+        let Some(checks) = &mut self.checks else {
             return Ok(());
         };
-        let arrived = Instant::now();
         loop {
             let (last, validity, end) = {
                 let state = checks.state.borrow_and_update();
@@ -182,7 +198,7 @@ impl AccessWatch {
                     state.end.as_ref().map(End::error),
                 )
             };
-            if !validity.is_expired(arrived)
+            if validity.lease.holds_at(&self.context, arrived)
                 && (last.holds_for(event, arrived)
                     || Box::pin(checks.is_unchanged(last, &validity, event, arrived)).await)
             {
@@ -204,7 +220,13 @@ impl AccessWatch {
 
     /// Waits for a refusal. A deletion is none, because its event ends the connection. Cancel safe.
     pub(crate) async fn refused(&mut self) -> ApiError {
-        let Some(checks) = &mut self.0 else {
+        if self.checks.is_none() {
+            self.context.trust_lost(&self.call.class).await;
+            if let Err(refusal) = self.start_if_needed().await {
+                return refusal;
+            }
+        }
+        let Some(checks) = &mut self.checks else {
             return pending().await;
         };
         let is_refused = |state: &State| matches!(state.end, Some(End::Refused(_)));

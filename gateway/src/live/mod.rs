@@ -4,9 +4,11 @@
 //! [`runs`] decides when one call runs again, and each [`run`] knows how long its outcome holds. A
 //! [`subscription`] takes the runs that it has in common with others from [`shared`], and checks
 //! them against its own runs of `authorize`. [`access_watch`] keeps asking the `authorize` of an
-//! open connection. A [`patch`] is the difference of two results. See `docs/build/live-methods.md`.
+//! open connection. Both hold a [`lease`], which ends without a commit. A [`patch`] is the
+//! difference of two results. See `docs/build/live-methods.md`.
 
 mod access_watch;
+mod lease;
 mod patch;
 mod run;
 mod runs;

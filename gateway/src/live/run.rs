@@ -2,20 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Code;
 use oprc_types::wire::Tag;
 use tokio::time::Instant;
 
+use super::lease::Lease;
 use super::patch::LiveResult;
 use crate::error::{ApiError, Result};
 use crate::events::Period;
 use crate::state::GatewayState;
-
-/// A verdict of `authorize` that has read the clock holds for this long at most.
-const VERDICT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The revisions of classes, if they are deployed.
 pub(super) type Revisions = Arc<BTreeMap<String, Option<u64>>>;
@@ -38,6 +35,8 @@ pub(crate) struct Validity {
     /// Those of the classes that it has read.
     pub(super) revisions: Revisions,
     pub(super) has_clock: bool,
+    /// Counts only for a run of `authorize`.
+    pub(super) lease: Lease,
 }
 
 impl Validity {
@@ -62,11 +61,6 @@ impl Validity {
             other
         };
         earlier.lasts_until(state, ended).await
-    }
-
-    /// Whether it is a verdict that the passing of time may have changed by `time`.
-    pub(super) fn is_expired(&self, time: Instant) -> bool {
-        self.has_clock && self.begun + VERDICT_TIME_MAX < time
     }
 }
 

@@ -6,7 +6,8 @@
 //!    watch will not report, and nothing older than the last run saw.
 //! 4. If the run has read something that was not watched, a commit may have been missed: the next
 //!    run is due at once. Otherwise the watch narrows to the reads, and the next run is due after a
-//!    commit, a deployment or a new token, or after a while if it has read the clock.
+//!    commit, a deployment or a new token, when a field that it has read expires, or after a while
+//!    if it has read the clock.
 //!
 //! The watched set only grows until it covers a run, and is bounded. So step 4 also ends for a
 //! method that reads something else each time.
@@ -22,10 +23,11 @@ use oprc_types::access::Action;
 use oprc_types::dependencies::Dependencies;
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::read_set::{Dependency, DependencyKind, ReadSet};
-use oprc_types::wire::{Admission, Header, Invoked, PayloadForm, Purpose, Tag};
+use oprc_types::wire::{Header, Invoked, PayloadForm, Purpose, Tag};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::lease::Lease;
 use super::patch::LiveResult;
 use super::run::{Revisions, Run, Validity, has_changed, revision};
 use crate::auth::{Caller, Permission};
@@ -239,7 +241,7 @@ impl Runs {
             () = self.watch.changed() => {}
             () = clock => {}
             () = self.deployment() => {}
-            () = self.context.renewal(Caller::claims) => {}
+            () = self.context.renewal(Caller::rights) => {}
         }
     }
 
@@ -274,6 +276,11 @@ impl Runs {
         loop {
             // boxed, so that an idle subscription uses little memory
             let result = Box::pin(traced(part.span(), self.attempt(part))).await;
+            // The run may have seen commits from after the end of the token that it was made with.
+            let result = match self.present_context() {
+                Ok(present) if present.caller.rights() != self.context.caller.rights() => continue,
+                present => present.and(result),
+            };
             let result = result.map_err(|error| error.on("subscribe to", self.call.address()));
             if !result
                 .as_ref()
@@ -376,10 +383,18 @@ impl Runs {
         result
     }
 
-    /// Whether the `authorize` of an object decides about the caller, if its class has one.
+    /// Whether the `authorize` of an object decides about the caller as it is now, if its class has
+    /// one.
     pub(super) fn needs_verdict(&self) -> bool {
-        let admission = self.context.caller.admission(&self.call.class);
-        self.call.object.is_some() && admission != Admission::Trusted
+        self.call.object.is_some() && !self.context.is_trusted(&self.call.class)
+    }
+
+    /// Waits until a renewed token makes [`Self::needs_verdict`] true. Cancel safe.
+    pub(super) async fn verdict_needed(&self) {
+        if self.call.object.is_none() {
+            return pending().await;
+        }
+        self.context.trust_lost(&self.call.class).await;
     }
 
     /// The caller as it is now, with a new deadline.
@@ -422,9 +437,15 @@ impl Runs {
         }
 
         let has_clock = reads.is_some_and(|reads| reads.has_clock);
-        if has_clock {
-            self.due = Due::AfterChange(Some(self.begun + CLOCK_INTERVAL));
+        if let Some(reads) = reads {
+            let expiry = reads.expires_in_ms.map(Duration::from_millis);
+            let pause = (expiry
+                .into_iter()
+                .chain(has_clock.then_some(CLOCK_INTERVAL)))
+            .min();
+            self.due = Due::AfterChange(pause.and_then(|pause| self.begun.checked_add(pause)));
         }
+        let lease = Lease::new(self.context.caller.rights(), self.begun, reads);
         Run {
             seen: reads.map(|reads| Tag {
                 incarnation: reads.incarnation,
@@ -437,6 +458,7 @@ impl Runs {
                 period: self.watch.period(),
                 revisions: self.revisions.clone(),
                 has_clock,
+                lease,
             },
         }
     }

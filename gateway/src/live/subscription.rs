@@ -3,7 +3,7 @@
 //! | state | its own runs | it ends when |
 //! | --- | --- | --- |
 //! | asking | `authorize`, if that decides about the caller | it agrees: sharing |
-//! | sharing | the same, when something that it has read changes | the method reads its caller: alone |
+//! | sharing | the same, when something that it has read changes | the method reads its caller: alone; a new token needs `authorize`: asking |
 //! | alone | `authorize` and the method together | |
 //!
 //! A refusal, or the deletion of the object, ends the subscription in any state.
@@ -110,6 +110,10 @@ impl Subscription {
                                 return update;
                             }
                         }
+                        () = self.own.verdict_needed(), if !has_verdict => {
+                            self.ask_again();
+                            continue;
+                        }
                         changed = newest.changed() => match changed {
                             Ok(()) => unsent.clone_from(&newest.borrow_and_update()),
                             Err(_) => return Update::Refused(panicked()),
@@ -147,6 +151,13 @@ impl Subscription {
         None
     }
 
+    /// Leaves the shared runs until `authorize` has agreed, because the caller has lost the scopes
+    /// that made that needless.
+    fn ask_again(&mut self) {
+        self.state = State::Asking;
+        self.floor = Instant::now();
+    }
+
     /// Asks `authorize`. Returns `None` if it agrees.
     async fn ask(&mut self) -> Option<Update> {
         let verdict = self.own.run().await;
@@ -172,8 +183,11 @@ impl Subscription {
             unsent.clone_from(&newest.borrow_and_update());
         }
         let run = unsent.clone()?;
-        // A new token can have other scopes.
-        if needs_caller(&run) || (self.verdict.is_none() && self.own.needs_verdict()) {
+        if self.verdict.is_none() && self.own.needs_verdict() {
+            self.ask_again();
+            return None;
+        }
+        if needs_caller(&run) {
             self.own.restart(Part::Both);
             self.state = State::Alone;
             return None;
@@ -242,7 +256,7 @@ impl Subscription {
 /// Whether an agreement of `authorize` holds for the state that `run` has seen. If it does not, one
 /// of the two is due.
 async fn admits(verdict: &Run, run: &Run, context: &Context) -> bool {
-    if verdict.validity.is_expired(Instant::now()) {
+    if !verdict.validity.lease.holds_at(context, Instant::now()) {
         verdict.validity.period.end();
         return false;
     }

@@ -40,6 +40,7 @@ pub(super) fn follow(context: Context, class: ClassName, mut read: ReadLogs) -> 
     let permit = context.state.limits.admit_stream(&context.caller)?;
     read.wait_ms = WAIT_MS;
     let end = wait_for_end(context.clone(), class.clone()).shared();
+    let (reader, name) = (context.clone(), class.clone());
     let lines = appearing_hosts(&context).flat_map_unordered(None, move |host| {
         let host = HostLines {
             context: context.clone(),
@@ -51,6 +52,7 @@ pub(super) fn follow(context: Context, class: ClassName, mut read: ReadLogs) -> 
             .flat_map(stream::iter)
             .boxed()
     });
+    let lines = reader.while_permitted(Action::Deploy, &name, lines);
     let opening = Event::default().retry(RETRY_PAUSE).comment("following");
     let events = stream::once(ready(opening))
         .chain(lines.take_until(end.clone()))

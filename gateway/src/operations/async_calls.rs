@@ -98,7 +98,9 @@ pub(crate) async fn wait_until_finished(
         .with_default_ms(wait.as_millis() as u64 + DEADLINE_MS_DEFAULT);
     let until = (Instant::now() + wait).min(deadline - Duration::from_millis(RESPONSE_MARGIN_MS));
     tokio::select! {
-        result = read_state(context, id, deadline, until) => result,
+        result = read_state(context, id, deadline, until) => {
+            context.check(Permission::InClass(Action::Call, &id.class)).and(result)
+        }
         error = context.permission_lost(Action::Call, &id.class) => Err(error),
         // the gateway shuts down: respond with the present state
         () = context.state.shutdown.cancelled() => read_state(context, id, deadline, Instant::now()).await,

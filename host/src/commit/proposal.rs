@@ -12,11 +12,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oprc_odgm::{
     Change, Commit, CommitReply, Erasure, Head, OtherCommit, Partition, PendingCommit, Rejection,
-    StoredOutcome,
+    StoredOutcome, is_time_record,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, FieldKey, ObjectId};
+use oprc_types::version::Feature;
 use oprc_types::wire::Tag;
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
@@ -78,6 +79,9 @@ pub(crate) fn commit_of(
 ) -> Commit {
     let timer = expiry_timer(snapshot, &write_set.change, &write_set.messages);
     write_set.messages.sends.extend(timer);
+    let mut keys = write_set.change.writes.iter().map(|write| &write.key);
+    let lists_expiries = keys.any(|key| is_time_record(key))
+        && (snapshot.location.catalog().version()).has(Feature::ExpiringReads);
     Commit {
         term: snapshot.term,
         class: snapshot.location.class,
@@ -94,6 +98,7 @@ pub(crate) fn commit_of(
         outcome: write_set.outcome,
         emitted: write_set.events,
         lock_change: write_set.lock_change,
+        lists_expiries,
         ..Commit::default()
     }
     .with_messages(write_set.messages)

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_mesh::listings::{
@@ -221,7 +220,7 @@ impl ObjectClient {
         object: &ObjectId,
         key: &FieldKey,
         until: Instant,
-    ) -> Result<Option<Bytes>, Problem> {
+    ) -> Result<Option<FieldRead>, Problem> {
         let catalog = self.catalog();
         let known = find_class(&catalog, class)?;
         let class_id = known.id;
@@ -244,7 +243,14 @@ impl ObjectClient {
                     return Ok(None);
                 };
                 let now_ms = partition.now_ms();
-                return Ok(reader.live_field(class_id, object, &head, key.as_str(), now_ms)?);
+                let value = reader.live_field(class_id, object, &head, key.as_str(), now_ms)?;
+                let time = reader.field_time(class_id, object, &head, key.as_str())?;
+                return Ok(value.map(|value| FieldRead {
+                    tag: head.tag,
+                    value,
+                    stale_ms: None,
+                    expires_in_ms: time.map(|at_ms| at_ms.saturating_sub(now_ms)),
+                }));
             }
         }
 
@@ -258,7 +264,7 @@ impl ObjectClient {
         };
         let target = ReadTarget::Object(class.clone(), object.clone());
         match self.remote_read(target, read, until).await {
-            Ok(FieldRead { value, .. }) => Ok(Some(value)),
+            Ok(field) => Ok(Some(field)),
             Err(problem) if problem.kind() == Code::NotFound => Ok(None),
             Err(problem) => Err(problem),
         }

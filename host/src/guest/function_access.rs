@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::read_set::Dependency;
@@ -132,6 +133,7 @@ impl ObjectAccess for FunctionAccess {
         let client = self.external.client.clone();
         let class = call.class.clone();
         let class_id = call.class_id;
+        let live = self.external.live.clone();
         Box::pin(async move {
             let list = ListFields {
                 class: class.as_str().to_owned(),
@@ -145,7 +147,13 @@ impl ObjectAccess for FunctionAccess {
             };
             let target = ReadTarget::Object(class, object);
             match client.remote_read(target, list, until).await {
-                Ok(page) => Ok(Some(page)),
+                Ok(page) => {
+                    if let Some(live) = live {
+                        let first_ms = page.expires_at_ms.values().min();
+                        live.add_expiry(first_ms.map(|at_ms| at_ms.saturating_sub(now_ms())));
+                    }
+                    Ok(Some(page))
+                }
                 Err(problem) if problem.kind() == Code::NotFound => Ok(None),
                 Err(problem) => Err(problem),
             }

@@ -18,11 +18,25 @@ use parking_lot::Mutex;
 pub(crate) struct LiveReads {
     dependencies: Arc<Mutex<Dependencies>>,
     pub(super) clock: ClockUse,
+    /// See [`ReadSet::expires_in_ms`].
+    expires_in_ms: Arc<Mutex<Option<u64>>>,
 }
 
 impl LiveReads {
     pub(crate) fn add(&self, dependency: Dependency) {
         self.dependencies.lock().extend([dependency]);
+    }
+
+    /// Notes that a field which the run has read expires after this time, if it has an expiry.
+    pub(super) fn add_expiry(&self, in_ms: Option<u64>) {
+        let mut earliest = self.expires_in_ms.lock();
+        *earliest = in_ms.into_iter().chain(*earliest).min();
+    }
+
+    /// As [`Self::add_expiry`], for a field that was read at `now_ms` and expires at `at_ms`. A
+    /// field that had expired by then was absent, and stays so.
+    pub(super) fn add_expiry_at(&self, at_ms: u64, now_ms: u64) {
+        self.add_expiry(at_ms.checked_sub(now_ms).filter(|in_ms| *in_ms > 0));
     }
 
     /// Makes a read of other objects with `fetch`, and adds it.
@@ -73,8 +87,9 @@ impl LiveReads {
         };
         self.dependencies.lock().extend(reads.dependencies);
         if reads.has_clock {
-            self.clock.keep();
+            self.clock.note();
         }
+        self.add_expiry(reads.expires_in_ms);
     }
 
     /// Adds the reads to the outcome of the run, which has seen its own object at `tag`.
@@ -84,6 +99,7 @@ impl LiveReads {
             incarnation: tag.incarnation,
             version: tag.version,
             has_clock: self.clock.is_read(),
+            expires_in_ms: *self.expires_in_ms.lock(),
         }));
     }
 }

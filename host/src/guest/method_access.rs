@@ -114,6 +114,16 @@ impl MethodAccess {
         }
     }
 
+    /// Records when a field of the own object expires, if the run is one of a live method.
+    fn depend_on_expiry(&self, key: &str) -> Result<(), Problem> {
+        if let Some(live) = &self.external.live
+            && let Some(at_ms) = self.snapshot.field_time(key)?
+        {
+            live.add_expiry_at(at_ms, self.snapshot.start_ms);
+        }
+        Ok(())
+    }
+
     /// A scan of a live method. It depends on the keys up to the last one that it returns.
     async fn scan_live(
         &mut self,
@@ -124,6 +134,9 @@ impl MethodAccess {
         let written = &self.changes.fields;
         let (mut fields, more) =
             field_scans::page(&self.snapshot, written, keys.clone(), limit + 1).await?;
+        for field in &fields {
+            self.depend_on_expiry(&field.key)?;
+        }
         let next = (fields.len() > limit).then(|| fields.pop()).flatten();
         let read = match &next {
             Some(next) if keys.is_reversed() => keys.starting_at(&next.key),
@@ -190,6 +203,7 @@ impl ObjectAccess for MethodAccess {
     fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         self.note_read("get", key.as_str());
         self.depend_on(|class, id| Dependency::on_field(class, id, key.as_str()));
+        self.depend_on_expiry(key.as_str())?;
         let fields = self.tentative.as_deref().unwrap_or(&self.changes.fields);
         match fields.get(key) {
             Lookup::Buffered(value) => Ok(value),
@@ -255,6 +269,12 @@ impl ObjectAccess for MethodAccess {
         Box::pin(async move {
             if let Some(entries) = self.sizes.get(name) {
                 return Ok(*entries);
+            }
+            if let Some(live) = &self.external.live {
+                let keys = KeyRange::of_collection(name);
+                for (_, at_ms) in self.snapshot.field_times(keys.start())? {
+                    live.add_expiry_at(at_ms, self.snapshot.start_ms);
+                }
             }
             let written = &self.changes.fields;
             let entries = field_scans::collection_entries(&self.snapshot, written, name).await?;

@@ -13,6 +13,7 @@ use oprc_wasm::{CallContext, ObjectRead};
 use tokio::time::Instant;
 
 use super::external_access::ExternalAccess;
+use super::live_reads::LiveReads;
 use super::overtaken_queries::{check_query, is_replaced};
 use super::questions::ask_read;
 use crate::components::class_registry::replaced;
@@ -66,8 +67,8 @@ impl ExternalAccess {
             if is_query {
                 check_query(&client, call, class, can_retry)?;
             }
-            let fetch = |read| fetch(&client, class, read, until);
-            let answer = match live {
+            let fetch = |read| fetch(&client, class, read, live.as_ref(), until);
+            let answer = match &live {
                 Some(live) => Box::pin(live.add_read(class, read, fetch)).await,
                 None => fetch(read).await,
             };
@@ -90,15 +91,25 @@ impl ExternalAccess {
     }
 }
 
+/// Makes a read. The expiry of its fields goes to `live`, and not into the answer, which a journal
+/// may store.
 async fn fetch(
     client: &Arc<ObjectClient>,
     class: &ClassName,
     read: ObjectRead,
+    live: Option<&LiveReads>,
     until: Instant,
 ) -> Result<Answer, Problem> {
+    let add_expiry = |in_ms: Option<u64>| {
+        if let Some(live) = live {
+            live.add_expiry(in_ms);
+        }
+    };
     match read {
         ObjectRead::Field(object, key) => {
-            let value = client.read_field(class, &object, &key, until).await?;
+            let field = client.read_field(class, &object, &key, until).await?;
+            add_expiry(field.as_ref().and_then(|field| field.expires_in_ms));
+            let value = field.map(|field| field.value);
             Ok(Answer::Field(OptionalBytes { value }))
         }
         ObjectRead::List(range) => {
@@ -111,7 +122,11 @@ async fn fetch(
             may_scan,
         } => {
             let page = client.find_objects(class, query, limit, may_scan, until);
-            page.await.map(Answer::Matches)
+            let mut page = page.await?;
+            for found in &mut page.items {
+                add_expiry(found.expires_in_ms.take());
+            }
+            Ok(Answer::Matches(page))
         }
         ObjectRead::Count {
             conditions,

@@ -52,6 +52,13 @@ impl ObjectSnapshot {
         reader.live_field(self.class, &self.object, head, key.as_str(), self.now_ms)
     }
 
+    /// The time until a field expires, in milliseconds. `None` if it has no expiry.
+    fn expires_in_ms(&self, key: &FieldKey) -> Result<Option<u64>, OdgmError> {
+        let Self { reader, head, .. } = self;
+        let time = reader.field_time(self.class, &self.object, head, key.as_str())?;
+        Ok(time.map(|at_ms| at_ms.saturating_sub(self.now_ms)))
+    }
+
     /// The fields in `range`, and whether more follow.
     fn fields(&self, range: FieldRange<'_>) -> Result<(Vec<Field>, bool), OdgmError> {
         let Self { reader, head, .. } = self;
@@ -177,6 +184,7 @@ pub(crate) async fn read_field(
     let value = value
         .ok_or_else(|| Problem::new(Code::NotFound, format!("the object has no field {key}")))?;
     Ok(FieldRead {
+        expires_in_ms: snapshot.expires_in_ms(&key)?,
         tag: snapshot.head.tag,
         value,
         stale_ms: snapshot.stale_ms,

@@ -227,6 +227,7 @@ async fn other_objects_are_read_from_their_leader() {
         client
             .read_field(&class, &ObjectId::parse(id).unwrap(), &key, soon())
             .await
+            .map(|field| field.map(|field| field.value))
     };
     assert_eq!(read("o").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(read("absent").await.unwrap(), None);

@@ -1,5 +1,7 @@
 //! Describes a commit as an event.
 
+use std::collections::BTreeSet;
+
 use oprc_types::limits::{EVENT_CHANGES_MAX, MIB};
 use oprc_types::wire::{Event, FieldAction, FieldWrite, ObjectAction, Tag};
 use prost::Message as _;
@@ -7,7 +9,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, int32, message, strin
 
 use super::records::{Bookmark, StoredEvent};
 use crate::error::OdgmError;
-use crate::records::{Change, Commit, Head};
+use crate::records::{Change, Commit, Head, TIME_PREFIX};
 
 /// Size of the old values that commits that take effect together read for their events: the
 /// database reads a value even to find its key. The events only count further fields. This number
@@ -78,8 +80,10 @@ pub(crate) fn commit_event(
     let writes = writes
         .iter()
         .filter(|write| !write.key.starts_with(char::is_control));
-    let mut unlisted = writes.clone().count() as u64 + cleared_entries;
-    for write in writes.take(EVENT_CHANGES_MAX) {
+    let written = writes.clone().count();
+    let retimed = retimed_fields(commit, action);
+    let mut unlisted = (written + retimed.len()) as u64 + cleared_entries;
+    for (position, write) in writes.chain(&retimed).take(EVENT_CHANGES_MAX).enumerate() {
         let old = match compared {
             Some(_) if *bytes_left == 0 => break,
             Some(head) => old_bytes(head.field_generation, &write.key)?,
@@ -87,7 +91,10 @@ pub(crate) fn commit_event(
         };
         *bytes_left = bytes_left.saturating_sub(old.unwrap_or(0));
         unlisted -= 1;
-        if let Some(field) = field_action(action, write, old.is_some()) {
+        // An expiry creates no field.
+        if (position < written || old.is_some())
+            && let Some(field) = field_action(action, write, old.is_some())
+        {
             encode_change(write, field as i32, &mut encoded);
         }
     }
@@ -106,6 +113,22 @@ pub(crate) fn commit_event(
         encoded,
         bookmark: erases.then(|| Bookmark::Erasure(commit.object.clone())),
     }))
+}
+
+/// A write for each field that gets an expiry and keeps its value: see [`Commit::lists_expiries`].
+fn retimed_fields(commit: &Commit, action: ObjectAction) -> Vec<FieldWrite> {
+    if !commit.lists_expiries || action != ObjectAction::Update {
+        return Vec::new();
+    }
+    let written: BTreeSet<_> = commit.writes.iter().map(|write| &*write.key).collect();
+    let retimed = |time: &FieldWrite| {
+        let key = time.key.strip_prefix(TIME_PREFIX)?;
+        (time.value.is_some() && !written.contains(key)).then(|| FieldWrite {
+            key: key.to_owned(),
+            value: time.value.clone(),
+        })
+    };
+    commit.writes.iter().filter_map(retimed).collect()
 }
 
 /// Adds [`Event::emitted`] and [`Event::to_connections`] to an encoded event.

@@ -4,6 +4,7 @@
 //! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its
 //! fields, or if its row has no version. A count reads none.
 
+use std::cell::Cell;
 use std::iter::once;
 use std::sync::Arc;
 
@@ -171,7 +172,14 @@ impl QueryReader {
                 rows.advance()?;
                 continue;
             }
-            let is_expired = |key: &str| reader.is_expired(class, &object, &head, key, self.now_ms);
+            let expires_in_ms = Cell::new(None);
+            let is_expired = |key: &str| -> Result<bool, OdgmError> {
+                let time = reader.field_time(class, &object, &head, key)?;
+                let left_ms = time.map(|at_ms| at_ms.saturating_sub(self.now_ms));
+                let future = left_ms.filter(|left_ms| *left_ms > 0);
+                expires_in_ms.set(future.into_iter().chain(expires_in_ms.get()).min());
+                Ok(left_ms == Some(0))
+            };
             // The row has the old value of an expired field until the field is deleted.
             let mut compared = query
                 .conditions
@@ -184,6 +192,7 @@ impl QueryReader {
             let mut found = found(head.tag);
             value_bytes +=
                 reader.add_fields(&mut found, class, &object, &head, &query.fields, is_expired)?;
+            found.expires_in_ms = expires_in_ms.get();
             page.push(found);
             rows.advance()?;
         }

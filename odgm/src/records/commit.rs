@@ -73,6 +73,10 @@ pub struct Commit {
     /// version.
     #[prost(bool, tag = "17")]
     pub ignores_version: bool,
+    /// The event lists a field as updated also if only its expiry is set. Live methods and
+    /// authorization leases need that to learn of an earlier end. `Feature::ExpiringReads`.
+    #[prost(bool, tag = "70")]
+    pub lists_expiries: bool,
     /// The commit cancels the asynchronous call `invocation`.
     #[prost(bool, tag = "27")]
     pub cancels_invocation: bool,

@@ -108,7 +108,6 @@ _imports: Any = SimpleNamespace(
         invocation_id=lambda: "test",
         user=_none,
         calling_class=_none,
-        forget_clock=_none,
         deadline=lambda: 10_000,
         headers=list,
     ),

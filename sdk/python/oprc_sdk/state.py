@@ -15,7 +15,7 @@ from .errors import ValueMismatch
 from .field_list import FieldList
 from .field_map import FieldMap, Released, is_same_value, read_field, text_of, value_of
 from .hints import type_hints
-from .host import Fields, imports
+from .host import Fields
 from .values import ANY, codec_of, plain
 
 T = TypeVar("T")
@@ -346,8 +346,6 @@ class ObjectState:
         self.instance = model.cls()
         if model.may_have_helpers:
             _release_initial_values(self.instance, model)
-        if model.computed:
-            imports().context.forget_clock()
         self.is_written = False
         #: the function of the host with which the next `save` deletes the object
         self.deletion: Callable[[], None] | None = None

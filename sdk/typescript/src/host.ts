@@ -17,7 +17,6 @@ let imports: ProvidedImports = {
     user: () => undefined,
     callingClass: () => undefined,
     hasClientLeft: () => false,
-    forgetClock() {},
     deadline: () => 10_000n,
     headers: () => [],
     abort(_kind, message) {

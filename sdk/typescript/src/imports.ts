@@ -54,7 +54,6 @@ export interface Context {
   user(): Option<Identity>;
   callingClass(): Option<string>;
   hasClientLeft(): boolean;
-  forgetClock(): void;
   deadline(): bigint;
   headers(): [string, string][];
   abort(kind: "trap" | "invalid-argument" | "misuse", message: string, stack: string): never;

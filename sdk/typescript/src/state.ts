@@ -302,7 +302,6 @@ export class ObjectState {
   instantiate(): this {
     const { Class, valueNames } = this.#model;
     this.instance = new Class() as Members;
-    if (this.#computed.length > 0) host("context").forgetClock();
 
     const keys = Object.keys(this.instance);
     for (let index = 0; index < valueNames.length; index++) {

@@ -54,7 +54,7 @@ function call(code: (cart: Cart) => unknown, result?: Schema): unknown {
   const invoke = () => (fields.written.push("call"), new Uint8Array());
   setHost({
     fields,
-    context: { self: () => self, forgetClock() {} },
+    context: { self: () => self },
     runtime,
     objects: { invoke },
   });

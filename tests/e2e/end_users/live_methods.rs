@@ -48,7 +48,7 @@ impl Live {
         Self::with_token(app, &app.token(user), call).await
     }
 
-    async fn with_token(app: &App, token: &str, call: Value) -> Self {
+    pub(super) async fn with_token(app: &App, token: &str, call: Value) -> Self {
         let bearer = format!("Bearer {token}");
         let headers = [("authorization", bearer.as_str())];
         let mut socket = Socket::try_open(&app.root, &headers).await.unwrap();

@@ -12,6 +12,7 @@ mod fixture;
 mod greedy_user;
 mod identity;
 mod issuers;
+mod leases;
 mod live_benchmark;
 mod live_crowds;
 mod live_faults;

@@ -48,7 +48,7 @@ pub(super) async fn idle(room: &Object) {
 }
 
 /// The task output of one call, on a socket of its own.
-pub(super) struct Output(Socket);
+pub(super) struct Output(pub(super) Socket);
 
 impl Output {
     pub(super) async fn open(room: &Object, key: &str) -> Self {

@@ -234,6 +234,9 @@ pub struct FieldRead {
     /// See [`Object::stale_ms`].
     #[prost(uint64, optional, tag = "3")]
     pub stale_ms: Option<u64>,
+    /// The time until the field expires, in milliseconds. `Feature::ExpiringReads`.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_in_ms: Option<u64>,
 }
 
 /// Lists one page of an object's fields.

@@ -155,6 +155,10 @@ pub struct QueryMatch {
     /// Size of the omitted values. The host has read them, so they count for the size of a page.
     #[prost(uint32, tag = "5")]
     pub omitted_bytes: u32,
+    /// The time until the first field expires that the query has compared or returned, in
+    /// milliseconds. `Feature::ExpiringReads`.
+    #[prost(uint64, optional, tag = "6")]
+    pub expires_in_ms: Option<u64>,
 }
 
 /// Counts the objects that a query finds.

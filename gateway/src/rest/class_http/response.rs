@@ -13,6 +13,7 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::guard::HandlerGuard;
+use crate::auth::Permission;
 use crate::context::Context;
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
@@ -36,6 +37,11 @@ impl StreamedResponse {
     ) -> Self {
         let has_rest = head.rest.is_some() || head.asset_rest.is_some();
         let body = has_rest.then(|| {
+            let (reader, name) = (context.clone(), class.clone());
+            let rest = rest.map(move |piece| {
+                let permitted = reader.check(Permission::InClass(Action::Call, &name));
+                permitted.and(piece)
+            });
             let mut pieces = stream::iter([Ok(head.body.clone())]).chain(rest).boxed();
             let lost = async move { context.permission_lost(Action::Call, &class).await };
             let mut lost = lost.boxed().fuse();

@@ -58,6 +58,7 @@ impl FakeHost {
             .remove(&read.key)
             .ok_or_else(|| Problem::new(Code::NotFound, "no field"))?;
         Ok(Answer::Field(FieldRead {
+            expires_in_ms: None,
             tag,
             value,
             stale_ms: stale(read.consistency()),

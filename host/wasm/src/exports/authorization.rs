@@ -75,10 +75,6 @@ impl AuthorizeExport {
         if !agrees && !call.is_replay {
             return Err(refusal().into());
         }
-        // The constructor runs again for the method.
-        if let Some(clock) = data.access.clock_use().filter(|clock| clock.is_read()) {
-            clock.keep();
-        }
         data.access.admit();
         Ok(())
     }

@@ -65,8 +65,8 @@ impl context::Host for StoreData {
         Ok((self.client_left.as_ref()).is_some_and(CancellationToken::is_cancelled))
     }
 
+    /// Deployed components import this. To obey it would let a caller's access outlast its end.
     fn forget_clock(&mut self) -> wasmtime::Result<()> {
-        self.access.clock_use().inspect(|clock| clock.forget());
         Ok(())
     }
 

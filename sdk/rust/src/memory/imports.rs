@@ -201,8 +201,6 @@ pub(crate) mod context {
         refuse("know the version of an object")
     }
 
-    pub(crate) fn forget_clock() {}
-
     pub(crate) fn has_client_left() -> bool {
         false
     }

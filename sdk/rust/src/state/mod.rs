@@ -129,7 +129,6 @@ pub fn upgrade<S: State>(from: u32, version: u32, hook: fn(u32, &mut StoredState
 /// Returns the state of the current object, and the keys of the fields that it may lack.
 fn load<S: State>(second: Option<SecondDefault>) -> (S, Vec<String>) {
     let mut state = S::initial();
-    context::forget_clock();
     let mut maybe_missing = Vec::new();
     for (key, field) in state.fields() {
         if field.load(key, second) {

@@ -217,6 +217,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "cancellable": settings.public_options.cancellable,
         "public_paths": settings.public_paths(),
         "atomic_callers": access.atomic_callers.map(|list| list.patterns),
+        "as_class": access.as_class,
         "triggers": receivers(false),
         "triggers_with_values": receivers(true),
         "sockets_without_read": settings.socket.as_ref().map(|socket| socket.allows_without_read),

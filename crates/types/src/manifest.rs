@@ -1,7 +1,7 @@
 //! Parses the manifest of a project (`oprc.toml`) into the [`ClassSettings`] of each class, with
 //! defaults filled in. Unknown keys are errors, so that a misspelled key is not ignored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fmt, thread};
 
@@ -158,6 +158,8 @@ struct AllowTable {
     classes: Option<Vec<String>>,
     callers: Option<Vec<String>>,
     atomic_callers: Option<Vec<String>>,
+    #[serde(default)]
+    as_class: Vec<String>,
     #[serde(default)]
     methods: Vec<String>,
     #[serde(default)]
@@ -325,6 +327,7 @@ impl Manifest {
             callers,
             reach: None,
             atomic_callers,
+            as_class: check_as_class(class.allow.as_class)?,
         };
         Ok(Self {
             name: class.name.as_deref().map(ClassName::parse).transpose()?,
@@ -393,6 +396,26 @@ fn check_methods(key: &str, mut names: Vec<String>) -> Result<Vec<String>, Probl
     names.sort();
     names.dedup();
     Ok(names)
+}
+
+/// Checks the entries of `allow.as_class`; returns them sorted and without duplicates.
+fn check_as_class(entries: Vec<String>) -> Result<Vec<String>, Problem> {
+    for entry in &entries {
+        let is_valid = entry.split_once('.').is_some_and(|(class, method)| {
+            ClassName::parse(class).is_ok() && MethodName::parse(method).is_ok()
+        });
+        if !is_valid {
+            return Err(invalid(format!("allow.as_class has {entry:?}"))
+                .hint("name a class and one of its methods, as in \"Counter.add\""));
+        }
+    }
+    if entries.len() > LISTED_METHODS_MAX {
+        let count = entries.len();
+        return Err(invalid(format!(
+            "allow.as_class lists {count} methods; {LISTED_METHODS_MAX} are allowed"
+        )));
+    }
+    Ok(BTreeSet::from_iter(entries).into_iter().collect())
 }
 
 /// Returns the sorted names of the external functions and tasks. `tasks` are those of the

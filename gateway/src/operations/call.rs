@@ -189,6 +189,7 @@ impl InvocationRequest<'_> {
             claims: self.context.caller.claims(),
             admission: admission as i32,
             client_admission: None,
+            is_for_client: false,
         }
     }
 

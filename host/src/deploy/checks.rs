@@ -151,6 +151,9 @@ async fn check_revision(
         check_kept_settings(host, &deploy)?;
     }
     component.check_version(host.odgm.catalog().view().version())?;
+    if let Some(access) = &deploy.settings.access {
+        access.check_version(host.odgm.catalog().view().version())?;
+    }
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
     let serves_http = component.serves_http(&class) || deploy.settings.assets().is_some();

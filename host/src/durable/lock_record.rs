@@ -130,6 +130,7 @@ impl LockRecord {
             claims: call.claims.clone(),
             admission: admission as i32,
             client_admission: Some(call.client_admission as i32),
+            is_for_client: call.is_for_client,
             headers: call.headers.clone(),
             keyed: call.keyed,
             chain: call.chain.clone(),

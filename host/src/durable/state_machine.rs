@@ -23,6 +23,7 @@ use std::sync::{Arc, OnceLock};
 
 use oprc_odgm::{BeginLock, Commit, CommitReply, LockChange, NewInputs, Rejection};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::version::Feature;
 use oprc_types::wire::TurnAge;
 use oprc_wasm::journal::Journal;
 use oprc_wasm::{CallContext, is_slow_request};
@@ -484,6 +485,8 @@ impl LazyTurn {
             let seed = journal.seed();
             let mut record = LockRecord::new(class, object, call, self.source, self.age, &seed);
             record.process = self.turns.process;
+            let version = snapshot.location.catalog().version();
+            record.invoke.is_for_client &= version.has(Feature::NestedAuthorization);
             DurableTurn::new(&self.turns, snapshot, record, journal, TurnState::Unlocked).into()
         };
         self.turn.get_or_init(new).clone()

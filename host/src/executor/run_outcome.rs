@@ -6,7 +6,7 @@ use std::sync::Arc;
 use oprc_odgm::{Rejection, StoredResult};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::Written;
-use oprc_wasm::{CallOutput, InstanceLease};
+use oprc_wasm::{CallOutput, InstanceLease, is_refusal};
 
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
@@ -138,9 +138,12 @@ impl RunOutcome {
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
             match failure.and_then(|problem| Some((problem, standing()?))) {
                 // The host has ended the turn, not its guest: it is stuck, its class was purged, or
-                // one of its messages is refused.
+                // one of its messages is refused. A callee's refusal of the client is an exception
+                // of the guest.
                 Some((problem, effects))
-                    if is_stuck || matches!(problem.kind(), Code::Conflict | Code::Denied) =>
+                    if is_stuck
+                        || (matches!(problem.kind(), Code::Conflict | Code::Denied)
+                            && !is_refusal(problem)) =>
                 {
                     write_set.unlock(lock, failure);
                     write_set.add_dead_letter(&snapshot, call, problem, effects);

@@ -192,6 +192,7 @@ impl ExternalAccess {
             object: own.map(|own| &own.object),
             reads_only: self.reads_only || is_authorizing,
             is_atomic: scope.is_some(),
+            is_for_client: call.is_for_client && !is_authorizing,
             number: if is_function { 0 } else { self.calls },
         };
         self.calls += 1;

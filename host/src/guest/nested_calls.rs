@@ -17,6 +17,7 @@ use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::loose_names;
 use oprc_types::text::SharedText;
+use oprc_types::version::Feature;
 use oprc_types::wire::{Admission, Consistency, Invoke, Invoked, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
@@ -43,6 +44,9 @@ pub(super) struct CallingRun<'a> {
     pub(super) reads_only: bool,
     /// The run belongs to the transaction of an atomic method.
     pub(super) is_atomic: bool,
+    /// See [`CallContext::is_for_client`]. False while `authorize` runs: its calls decide about the
+    /// client, and their results do not reach the client.
+    pub(super) is_for_client: bool,
     /// Number of calls that it made before. 0 where [`super::function_calls`] counts them.
     pub(super) number: u64,
 }
@@ -93,7 +97,8 @@ impl CallingRun<'_> {
     /// Decides about a call before anything is sent.
     ///
     /// # Errors
-    /// `invalid` if a read-only method calls one that writes. This ends the run.
+    /// `invalid` if a read-only method calls one that writes; `needs-caller` if a shared run calls
+    /// a method whose `authorize` decides. Both end the run.
     pub(super) fn plan(
         &self,
         mut callee: Callee,
@@ -109,6 +114,12 @@ impl CallingRun<'_> {
         let access = &self.call.access;
         let object = callee.object.as_ref();
         callee.method = catalog.exported_name(&callee.class, object, &callee.method);
+        let is_for_client =
+            self.is_for_client && catalog.version().has(Feature::NestedAuthorization);
+        if is_for_client && self.is_guarded(&callee, catalog) {
+            self.call.check_has_caller()?;
+            callee.is_as_caller = true;
+        }
         let allowed = catalog.check_use(from, access, &callee.class, kind);
         let public = catalog.check_public_for(from, access, &callee.class, object, &callee.method);
         let admission = self.admission(&callee);
@@ -135,7 +146,21 @@ impl CallingRun<'_> {
             return Ok(CallPlan::Reject(problem));
         }
 
-        Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
+        let mut outgoing = self.outgoing(callee, class, readonly);
+        outgoing.invoke.is_for_client = is_for_client;
+        Ok(CallPlan::Send(outgoing))
+    }
+
+    /// Whether the callee's `authorize` decides about a call that is made for a client. It does for
+    /// each method that users can call directly, unless `allow.as_class` lists the method.
+    /// Otherwise a user could reach any object through a method that takes its id as an argument.
+    fn is_guarded(&self, callee: &Callee, catalog: &CatalogView) -> bool {
+        let (class, method) = (callee.class.as_str(), callee.method.as_str());
+        let Some((deployed, object)) = catalog.class(class).zip(callee.object.as_ref()) else {
+            return false;
+        };
+        let settings = &deployed.serving(CallTarget::Object(object)).settings;
+        settings.is_open_to_users(method, false) && !self.call.access.calls_as_class(class, method)
     }
 
     /// How the callee admits the call. The scope `call` of a client may not cover its class, so

@@ -78,6 +78,7 @@ fn planned(call: &CallContext, reads_only: bool, callee: Callee) -> Planned {
         object: Some(&object("a")),
         reads_only,
         is_atomic: false,
+        is_for_client: false,
         number: 0,
     };
     match from.plan(callee, &catalog()) {
@@ -174,6 +175,7 @@ fn atomic_method_calls_another_owner_only_with_consent() {
             object: None,
             reads_only: false,
             is_atomic,
+            is_for_client: false,
             number: 0,
         };
         from.plan(callee(Some("b"), "value"), &catalog()).unwrap()
@@ -210,6 +212,7 @@ fn headers_of_the_client_reach_no_class_of_another_team() {
             object: None,
             reads_only: false,
             is_atomic: false,
+            is_for_client: false,
             number: 0,
         };
         let outgoing = from.outgoing(callee(None, "f"), class, false);
@@ -261,6 +264,7 @@ fn call_has_the_same_id_in_each_run_and_no_other_call_has_it() {
             object: of.as_ref(),
             reads_only: false,
             is_atomic: false,
+            is_for_client: false,
             number,
         }
         .invocation()
@@ -310,6 +314,7 @@ fn turns_with_the_same_key_make_different_calls() {
             object: None,
             reads_only: false,
             is_atomic: false,
+            is_for_client: false,
             number: 0,
         };
         let Ok(CallPlan::Send(mut outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {
@@ -331,6 +336,7 @@ fn call_of_function(call: &CallContext) -> Invoke {
         object: None,
         reads_only: false,
         is_atomic: false,
+        is_for_client: false,
         number: 0,
     };
     let plan = from.plan(callee(Some("b"), "m"), &catalog()).unwrap();
@@ -425,6 +431,7 @@ fn rules_apply_to_any_spelling_of_a_method() {
         object: None,
         reads_only: true,
         is_atomic: false,
+        is_for_client: false,
         number: 0,
     };
     let Ok(CallPlan::Send(outgoing)) = from.plan(callee(Some("b"), "Value"), &view) else {
@@ -446,6 +453,7 @@ fn ids_of_nested_calls_never_change() {
         object: Some(&object("a")),
         reads_only: false,
         is_atomic: false,
+        is_for_client: false,
         number: 3,
     };
     let Ok(CallPlan::Send(mut outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {

@@ -264,6 +264,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         claims: invoke.claims.clone(),
         authorization: call.authorization(&class.class.settings),
         client_admission: call.client_admission(),
+        is_for_client: call.is_for_client(),
         is_shared: invoke.is_shared(),
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,

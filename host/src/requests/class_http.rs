@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use oprc_types::catalog::{CallTarget, HTTP_HANDLER_METHOD};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
-use oprc_types::wire::{HandleHttp, HttpResponse, Invoke, PayloadForm};
+use oprc_types::wire::{Admission, HandleHttp, HttpResponse, Invoke, PayloadForm};
 use oprc_wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -159,6 +159,7 @@ fn context(
         claims: request.claims.clone(),
         headers: request.context_headers.clone(),
         client_admission: Some(request.admission),
+        is_for_client: request.admission() != Admission::Trusted,
         ..Invoke::default()
     };
     // A client must not be able to stop the handler halfway, by a short timeout either. The handler

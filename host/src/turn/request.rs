@@ -160,15 +160,30 @@ impl MethodCall<'_> {
 
     /// See [`oprc_wasm::CallContext::client_admission`].
     pub(crate) fn client_admission(&self) -> Admission {
-        let connection = self.invoke.connection();
-        let is_close = connection.is_some_and(|call| call.step() == ConnectionStep::Close);
         if self.invoke.client_admission.is_some() {
             self.invoke.client_admission()
-        } else if is_close || matches!(self.source, TurnSource::Message { .. }) {
-            Admission::Visitor
-        } else {
+        } else if self.has_client() {
             self.invoke.admission()
+        } else {
+            Admission::Visitor
         }
+    }
+
+    /// See [`oprc_wasm::CallContext::is_for_client`]. A shared run can serve any subscriber.
+    pub(crate) fn is_for_client(&self) -> bool {
+        if self.invoke.client_admission.is_some() {
+            return self.invoke.is_for_client;
+        }
+        self.invoke.is_shared()
+            || (self.has_client() && self.invoke.admission() != Admission::Trusted)
+    }
+
+    /// Whether a client has made this call, which must be an outermost one. The host makes those of
+    /// messages, and that for the end of a connection.
+    fn has_client(&self) -> bool {
+        let connection = self.invoke.connection();
+        let is_close = connection.is_some_and(|call| call.step() == ConnectionStep::Close);
+        !is_close && !matches!(self.source, TurnSource::Message { .. })
     }
 
     /// Whether the caller relies on the method being read-only.

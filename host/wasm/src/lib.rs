@@ -52,7 +52,7 @@ pub use compiler::{
 };
 pub use imports::output_piece;
 pub use instance::{
-    GuestOutput, check_result_size, is_queue_timeout, is_slow_request, log_failure,
+    GuestOutput, check_result_size, is_queue_timeout, is_refusal, is_slow_request, log_failure,
     log_step_failure,
 };
 pub use limits::ScheduledCall;

@@ -32,8 +32,9 @@ def remote(cls: type[T], id: str, *, as_caller: bool = False) -> T:
     `remote(Stock, "apple").reserve(3)`. The call is committed when its result arrives, also if this
     method fails later. So make calls last.
 
-    A call has the rights of your class. With `as_caller` it has only those of the client that this
-    call came from: the method must be public, and the object's `authorize` decides.
+    In a call for a user, the object's `authorize` decides about each public method, unless
+    `allow.as_class` in the manifest lists it. Other methods are called with the rights of your
+    class; `as_caller` refuses them.
     """
     object_ref = _reference(cls.__name__, id)
 

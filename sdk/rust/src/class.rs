@@ -53,6 +53,9 @@ pub trait Class: Callee + Sized {
     /// Any other failure ends this method too, like an exception that it does not catch. A call is
     /// committed when its result arrives, also if this method fails later. So make calls last, or
     /// mark this method as `#[atomic]`.
+    ///
+    /// In a call for a user, the object's `authorize` decides about each `#[public]` method, unless
+    /// `allow.as_class` in the manifest lists it.
     #[must_use = "call a method"]
     fn at(id: impl Address) -> Self::Methods<Remote> {
         Self::methods_on(Remote::Object(id.of::<Self>()))
@@ -65,8 +68,8 @@ pub trait Class: Callee + Sized {
         Self::methods_on(Checked(Remote::Object(id.of::<Self>())))
     }
 
-    /// Like [`Self::at`], with only the rights of the client that this call came from: the method
-    /// must be `#[public]`, and the object's `authorize` decides.
+    /// Like [`Self::at`], with only the rights of the client that this call came from: it reaches
+    /// no method that is not `#[public]`.
     #[must_use = "call a method"]
     fn as_caller(id: impl Address) -> Self::Methods<Remote> {
         Self::methods_on(Remote::ObjectAsCaller(id.of::<Self>()))

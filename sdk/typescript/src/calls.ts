@@ -166,8 +166,9 @@ function result(target: string, call: Call, invoke: Invoke): unknown {
  * The call is committed when its result arrives, also if this method fails later. So make calls
  * last.
  *
- * A call has the rights of your class. With `{ asCaller: true }` it has only those of the client
- * that this call came from: the method must be `@public`, and the object's `authorize` decides.
+ * In a call for a user, the object's `authorize` decides about each `@public` method, unless
+ * `allow.as_class` in the manifest lists it. Other methods are called with the rights of your
+ * class; `{ asCaller: true }` refuses them.
  */
 export function remote<T>(
   className: string,

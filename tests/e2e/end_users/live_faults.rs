@@ -1,15 +1,20 @@
-//! Pages come and go while notes and members change, and hosts are killed.
+//! Pages come and go while notes and members change, memberships expire, tokens lose their scopes,
+//! and hosts are killed.
 //!
 //! One writer makes all changes, so it knows each state of the room. The number of notes in a
 //! result says which of these states it can be from, and its user must be a member in one of them.
+//! Only the notes that were posted while a page had scopes need no membership.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::fs;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use oprc_tests::jwt_issuer::{AUDIENCE, ISSUER, JwtIssuer, key_set};
 use oprc_tests::{
-    Class, Cli, Cluster, Http, Object, PATIENCE, Party, Plan, eventually, guests, run, seed,
-    write_secret,
+    Class, Cli, Cluster, Object, PATIENCE, Party, Plan, eventually, guests, run, seed, write_secret,
 };
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -17,7 +22,6 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::access::authorization::key;
 use crate::streams::web_sockets::Socket;
 
 const USERS: usize = 8;
@@ -47,7 +51,18 @@ fn pages_get_only_what_they_may_and_end_with_the_last_result() {
             .ok();
         let file = secrets.path().join("root");
         write_secret(&file, &token);
-        let args = ["--auth", "--root-key-file", file.to_str().unwrap()];
+        let issuer = JwtIssuer::new("a");
+        let keys = secrets.path().join("jwks.json");
+        fs::write(&keys, key_set(&[&issuer]).to_string()).unwrap();
+        let args = [
+            "--auth".to_owned(),
+            format!("--root-key-file={}", file.display()),
+            format!("--jwt-jwks={}", keys.display()),
+            format!("--jwt-issuer={ISSUER}"),
+            format!("--jwt-audience={AUDIENCE}"),
+            "--jwt-scopes-claim=scope".to_owned(),
+        ];
+        let args = args.each_ref().map(String::as_str);
         let plan = Plan::of(3).gateways(2).gateway_args(&args);
         let cluster = plan.token(token.trim()).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
@@ -58,18 +73,25 @@ fn pages_get_only_what_they_may_and_end_with_the_last_result() {
             MANIFEST,
         )
         .await;
+        // Without it, the subscribers of a nested call could not share its runs.
+        let manifest = format!("{MANIFEST}\nallow.as_class = ['{}.look']", rooms.name);
+        rooms.redeploy(guests::private_room(), &manifest).await.ok();
 
         let mut rng = seed::rng("live methods");
+        let posts = Rc::new(Cell::new(0));
         let mut pages = Vec::new();
         for number in 0..USERS {
-            let (name, client) = key(&cluster.gateway(number % 2), &["call".into()]).await;
+            let rooms = rooms.through(&cluster.gateway(number % 2));
+            let user = format!("user-{number}");
             pages.push(Page::new(
-                format!("key:{name}"),
-                rooms.through(&client),
+                user,
+                &issuer,
+                &rooms,
+                posts.clone(),
                 rng.random(),
             ));
         }
-        let mut writer = Writer::new(rooms.object("r"), &pages, rng);
+        let mut writer = Writer::new(rooms.object("r"), &pages, posts, rng);
         let (end, has_ended) = watch::channel(false);
         let changes = async {
             writer.change_with_kills(&cluster).await;
@@ -98,17 +120,20 @@ struct Writer {
     members: BTreeSet<String>,
     /// For each number of notes, all who were members while the room had that number.
     admitted: Vec<BTreeSet<String>>,
+    /// The number of posts that it has begun.
+    posts: Rc<Cell<usize>>,
     calls: usize,
     rng: StdRng,
 }
 
 impl Writer {
-    fn new(room: Object, pages: &[Page], rng: StdRng) -> Self {
+    fn new(room: Object, pages: &[Page], posts: Rc<Cell<usize>>, rng: StdRng) -> Self {
         Self {
             room,
             users: pages.iter().map(|page| page.user.clone()).collect(),
             members: BTreeSet::new(),
             admitted: vec![BTreeSet::new()],
+            posts,
             calls: 0,
             rng,
         }
@@ -136,25 +161,37 @@ impl Writer {
     async fn change(&mut self) {
         let user = self.users[self.rng.random_range(0..USERS)].clone();
         if self.members.insert(user.clone()) {
-            self.call("invite", &user).await;
+            self.call("invite", json!([user])).await;
             self.admitted.last_mut().unwrap().insert(user);
             return;
         }
         if self.rng.random_bool(0.3) {
             self.members.remove(&user);
-            self.call("kick", &user).await;
+            if self.rng.random_bool(0.5) {
+                self.call("kick", json!([user])).await;
+            } else {
+                self.expire(&user).await;
+            }
         }
         self.post().await;
     }
 
+    /// Lets a membership expire, and returns as soon as it has, whether or not it is deleted.
+    async fn expire(&mut self, user: &str) {
+        let ms = self.rng.random_range(1..100);
+        self.call("admit", json!([user, ms])).await;
+        sleep(Duration::from_millis(ms + 1)).await;
+    }
+
     async fn post(&mut self) {
-        self.call("post", "a").await;
+        self.posts.set(self.posts.get() + 1);
+        self.call("post", json!(["a"])).await;
         self.admitted.push(self.members.clone());
     }
 
-    async fn call(&mut self, method: &str, argument: &str) {
+    async fn call(&mut self, method: &str, arguments: Value) {
         self.calls += 1;
-        let call = self.room.method(method).json(&json!([argument]));
+        let call = self.room.method(method).json(&arguments);
         let call = call.header("idempotency-key", self.calls);
         eventually("the call takes effect", || async {
             (call.clone().try_send().await.ok()?.status < 300).then_some(())
@@ -165,8 +202,17 @@ impl Writer {
 
 struct Page {
     user: String,
+    /// With the `token`.
     rooms: Class,
-    /// The numbers of notes in all results that it has got.
+    /// It has no scopes.
+    token: String,
+    /// Its scopes make `authorize` needless.
+    staff_token: String,
+    /// See [`Writer::posts`].
+    posts: Rc<Cell<usize>>,
+    /// The scopes of the open socket have allowed results with up to this number of notes.
+    allowed_by_scopes: usize,
+    /// The numbers of notes in all other results that it has got.
     counts: BTreeSet<usize>,
     /// The last result of each subscription, or its refusal.
     last: [Value; 3],
@@ -174,10 +220,21 @@ struct Page {
 }
 
 impl Page {
-    fn new(user: String, rooms: Class, seed: u64) -> Self {
+    fn new(
+        user: String,
+        issuer: &JwtIssuer,
+        rooms: &Class,
+        posts: Rc<Cell<usize>>,
+        seed: u64,
+    ) -> Self {
+        let token = issuer.token(&user, "openid");
         Self {
+            rooms: rooms.through(&rooms.http.with_key(&token)),
+            token,
+            staff_token: issuer.token(&user, "oprc:call oprc:write"),
             user,
-            rooms,
+            posts,
+            allowed_by_scopes: 0,
             counts: BTreeSet::new(),
             last: Default::default(),
             rng: rand::SeedableRng::seed_from_u64(seed),
@@ -205,10 +262,16 @@ impl Page {
     }
 
     async fn open(&mut self) -> Socket {
-        let http: &Http = &self.rooms.http;
-        let credentials = [("authorization", http.authorization().unwrap())];
-        let mut socket = eventually("the gateway knows the key", || async {
-            Socket::try_open(http, &credentials).await.ok()
+        let is_staff = self.rng.random_bool(0.4);
+        let token = if is_staff {
+            &self.staff_token
+        } else {
+            &self.token
+        };
+        let bearer = format!("Bearer {token}");
+        let credentials = [("authorization", bearer.as_str())];
+        let mut socket = eventually("the gateway accepts the token", || async {
+            Socket::try_open(&self.rooms.http, &credentials).await.ok()
         })
         .await;
         for (id, call) in calls(&self.rooms).iter().enumerate() {
@@ -217,7 +280,30 @@ impl Page {
                 .await;
         }
         self.last = Default::default();
+        self.allowed_by_scopes = 0;
+        if is_staff {
+            self.give_up_scopes(&mut socket).await;
+        }
         socket
+    }
+
+    /// Waits for the first results, and then renews the token with one that has no scopes.
+    async fn give_up_scopes(&mut self, socket: &mut Socket) {
+        self.allowed_by_scopes = usize::MAX;
+        while self.last.contains(&Value::Null) {
+            self.note(&socket.next().await);
+        }
+        let renewal = json!({ "id": "renewal", "token": self.token });
+        socket.send(&renewal).await;
+        loop {
+            let message = socket.next().await;
+            if message["id"] == "renewal" {
+                assert_eq!(message["error"], Value::Null);
+                self.allowed_by_scopes = self.posts.get();
+                return;
+            }
+            self.note(&message);
+        }
     }
 
     fn note(&mut self, message: &Value) {
@@ -240,7 +326,8 @@ impl Page {
             count_of(result) >= count_of(&self.last[id]),
             "{message} goes back"
         );
-        self.counts.extend(count_of(result));
+        let count = count_of(result).filter(|count| *count > self.allowed_by_scopes);
+        self.counts.extend(count);
         self.last[id] = result.clone();
     }
 

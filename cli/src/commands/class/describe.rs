@@ -72,7 +72,7 @@ fn text(class: &ClassDocument, stored: Option<&StorageDocument>) -> String {
 }
 
 /// What the class may use, and who may use it.
-fn access(of: &ClassDocument) -> [Property; 10] {
+fn access(of: &ClassDocument) -> [Property; 11] {
     let classes = |names: Option<&Vec<_>>| Some(output::list_or(names?, "no other class"));
     let tools = |mcp: &McpDocument| format!("{} (object by {})", mcp.tools.join(", "), mcp.object);
     let reach = of.reach.as_ref();
@@ -86,6 +86,7 @@ fn access(of: &ClassDocument) -> [Property; 10] {
         ("may use", classes(of.allowed_classes.as_ref())),
         ("used by", classes(of.allowed_callers.as_ref())),
         ("atomic callers", classes(atomic_callers)),
+        ("calls as class", list(&of.as_class)),
         ("key calls", classes(reach.map(|key| &key.callable))),
         ("key reads", classes(reach.map(|key| &key.readable))),
         ("key deploys", classes(deployable)),

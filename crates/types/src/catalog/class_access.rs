@@ -3,6 +3,8 @@
 
 use crate::access::{ClassPatterns, ClassReach};
 use crate::error::{Code, Problem};
+use crate::loose_names;
+use crate::version::{ClusterVersion, Feature};
 
 /// Which classes the code of a class may use, and which may use it. By default, all. A class may
 /// always use itself.
@@ -21,6 +23,10 @@ pub struct ClassAccess {
     /// none.
     #[prost(message, optional, tag = "4")]
     pub atomic_callers: Option<ClassPatterns>,
+    /// The public methods that it calls with its own rights also for a client, each as
+    /// `Class.method`, sorted. `Feature::NestedAuthorization`.
+    #[prost(string, repeated, tag = "5")]
+    pub as_class: Vec<String>,
 }
 
 /// How the code of a class uses another class.
@@ -52,6 +58,24 @@ impl ClassAccess {
             || self.callers.is_some()
             || self.reach.is_some()
             || self.atomic_callers.is_some()
+            || !self.as_class.is_empty()
+    }
+
+    /// Whether the manifest lets the class call this method without the consent of `authorize`.
+    pub fn calls_as_class(&self, class: &str, method: &str) -> bool {
+        let mut listed = self.as_class.iter().filter_map(|it| it.split_once('.'));
+        listed.any(|it| it.0 == class && loose_names::compare(it.1, method).is_eq())
+    }
+
+    /// Checks that all hosts can store and apply the rules.
+    ///
+    /// # Errors
+    /// `conflict` if they need a later version than the `active` one.
+    pub fn check_version(&self, active: ClusterVersion) -> Result<(), Problem> {
+        if self.as_class.is_empty() {
+            return Ok(());
+        }
+        active.require(Feature::NestedAuthorization, "`as_class` in [class.allow]")
     }
 
     /// Whether `own`, whose access this is, has the same owner as `other`: the key that deployed
@@ -158,6 +182,7 @@ mod tests {
                 deployable: Some(patterns(&["Shop*"])),
             }),
             atomic_callers: None,
+            as_class: Vec::new(),
         };
         let check = |other, kind| {
             access

@@ -127,6 +127,10 @@ pub struct Invoke {
     /// The admission of the client that the outermost call came from, if it is not this call's.
     #[prost(enumeration = "Admission", optional, tag = "28")]
     pub client_admission: Option<i32>,
+    /// With `client_admission`: the call is made for a client that `authorize` decides about, and
+    /// not for a message or for `authorize` itself. `Feature::NestedAuthorization`.
+    #[prost(bool, tag = "40")]
+    pub is_for_client: bool,
 }
 
 impl Invoke {

@@ -132,6 +132,10 @@ pub struct ClassDocument {
     /// `allow.atomic_callers`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_atomic_callers: Option<Vec<String>>,
+    /// Public methods that the class calls without their `authorize`, as in `allow.as_class`;
+    /// absent for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub as_class: Vec<String>,
     /// Methods that other teams, end users and clients with only the scope `call` may call, as in
     /// `allow.methods`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -235,6 +239,7 @@ impl ClassDocument {
             allowed_classes: patterns(access.and_then(|own| own.classes.as_ref())),
             allowed_callers: patterns(access.and_then(|own| own.callers.as_ref())),
             allowed_atomic_callers: patterns(access.and_then(|own| own.atomic_callers.as_ref())),
+            as_class: access.map(|own| own.as_class.clone()).unwrap_or_default(),
             public_methods: Some(settings.public_methods.clone()).filter(|names| !names.is_empty()),
             public_functions: Some(settings.public_functions.clone())
                 .filter(|names| !names.is_empty()),

@@ -175,6 +175,7 @@ fn access_settings(settings: &ClassSettings) -> Vec<(&'static str, Option<String
         ("allow.classes", patterns(access.classes)),
         ("allow.callers", patterns(access.callers)),
         ("allow.atomic_callers", patterns(access.atomic_callers)),
+        ("allow.as_class", list(&access.as_class)),
         ("allow.methods", list(&settings.public_methods)),
         ("allow.functions", list(&settings.public_functions)),
         ("allow.visitors", list(&options.visitors)),

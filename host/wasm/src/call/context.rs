@@ -64,6 +64,9 @@ pub struct CallContext {
     /// That of the client that the outermost call came from. A run without a client has the least
     /// rights, which are those of a visitor.
     pub client_admission: Admission,
+    /// The run is made for a client that `authorize` decides about. Messages, timers, triggers and
+    /// tasks have no client.
+    pub is_for_client: bool,
     /// Subscribers of a live method share the run, so it has neither a caller nor headers.
     pub is_shared: bool,
     /// Request headers that the guest may read.
@@ -148,6 +151,7 @@ impl CallContext {
             claims: Bytes::new(),
             authorization: None,
             client_admission: Admission::Visitor,
+            is_for_client: false,
             is_shared: false,
             headers: Vec::new(),
             limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
@@ -185,7 +189,7 @@ impl CallContext {
     ///
     /// # Errors
     /// `needs-caller` if the run is shared.
-    pub(crate) fn check_has_caller(&self) -> Result<(), Problem> {
+    pub fn check_has_caller(&self) -> Result<(), Problem> {
         if self.is_shared {
             return Err(Problem::not_run(
                 Code::NeedsCaller,

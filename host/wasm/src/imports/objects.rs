@@ -13,7 +13,7 @@ use super::arguments::{callee, check_range, field_key, page_limit};
 use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Operator, Query};
 use crate::call::{CallOutcome, Callee, ObjectRead, PageRange, call_deadline};
 use crate::error::misuse;
-use crate::instance::StoreData;
+use crate::instance::{StoreData, is_refusal};
 use crate::journal::Answer;
 
 /// The result of a nested call. The guest gets the inner error; the outer one ends the turn.
@@ -181,7 +181,7 @@ impl StoreData {
                 return Err(problem.into());
             }
             CallOutcome::Failed(problem) => {
-                if is_as_caller && matches!(problem.kind(), Code::Denied | Code::Unauthenticated) {
+                if is_refusal(&problem) || (is_as_caller && problem.kind() == Code::Denied) {
                     self.refusal_of_client = Some(Box::new(problem.clone()));
                 }
                 Err(guest_error(problem))

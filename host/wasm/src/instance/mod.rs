@@ -16,6 +16,7 @@ pub(crate) use event_loop::EventLoop;
 #[cfg(test)]
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
+pub use refusal::is_refusal;
 pub(crate) use refusal::refusal;
 pub(crate) use run::{
     InstanceRun, RunResources, RunResult, check_request, end_run, payload_bytes_max,

@@ -8,12 +8,20 @@ use oprc_types::error::{Code, Execution, Problem};
 use super::stdio::log_failure;
 use crate::call::{CallContext, ObjectAccess};
 
+const REFUSED: &str = "the object's `authorize` has refused the call";
+
+/// Whether a call has failed because an object does not admit its client: `authorize` has refused,
+/// or the client is a visitor and the method needs a user. That object can be a callee.
+pub fn is_refusal(problem: &Problem) -> bool {
+    match problem.kind() {
+        Code::Denied => problem.detail.starts_with(REFUSED),
+        code => code == Code::Unauthenticated,
+    }
+}
+
 /// The one answer to all refused calls.
 pub(crate) fn refusal() -> Problem {
-    Problem::not_run(
-        Code::Denied,
-        "the object's `authorize` has refused the call",
-    )
+    Problem::not_run(Code::Denied, REFUSED)
     .hint(
         "ask the owner of the object for access; if `authorize` has failed, `oprc logs` shows why",
     )

@@ -10,7 +10,7 @@ use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
 use super::idle::{IdleInstance, IdleInstances};
-use super::refusal::report_failure;
+use super::refusal::{is_refusal, report_failure};
 use super::stdio;
 use super::store_data::{StoreData, begin_call, new_store};
 use super::trap::to_problem;
@@ -299,13 +299,13 @@ fn name_refusal(mut problem: Problem, refusal: Option<String>) -> Problem {
     problem
 }
 
-/// Gives a client the refusal of a call that a function or handler has made in its name, and has
-/// not caught. Otherwise the client would get a failure of the server.
+/// Gives a client the refusal of a call that the guest has made in its name, and has not caught.
+/// Otherwise the client would get a failure of the server.
 fn uncaught_refusal(problem: Problem, data: &mut StoreData) -> Problem {
     let is_cause = |refusal: &Problem| {
         problem.kind() == Code::Trap
             && problem.detail.contains(&refusal.detail)
-            && data.access.object().is_none()
+            && (data.access.object().is_none() || (data.call.is_for_client && is_refusal(refusal)))
     };
     match data.refusal_of_client.take() {
         Some(refusal) if is_cause(&refusal) => Problem::new(refusal.kind(), refusal.detail)

@@ -29,6 +29,9 @@ pub(super) fn call(
     let (entry, method) = find(class, method);
     let caller = with(|world| world.runs.last().map(|run| (run.class.clone(), run.kind)));
     let (user, is_visitor) = client();
+    let is_for_client = with(|world| world.runs.last().map(|run| run.is_for_client))
+        .unwrap_or(user.is_some() || is_visitor);
+    let is_guarded = matches!(method.public, Some(Public::Method)) && entry.authorize.is_some();
 
     let is_callee = |run: &Run| run.class == class && id.is_some() && run.id.as_deref() == id;
     if with(|world| world.runs.iter().any(is_callee)) {
@@ -43,12 +46,14 @@ pub(super) fn call(
         }
         (None, Some(user)) => admit(entry, id, method, Some(user))?,
         (None, None) if is_visitor => admit(entry, id, method, None)?,
+        (Some(_), user) if is_for_client && is_guarded => admit(entry, id, method, user.as_ref())?,
         _ => {}
     }
 
     let run = Run {
         user,
         is_visitor,
+        is_for_client,
         calling_class: caller.map(|(class, _)| class),
         ..new_run(entry, id, method.kind)
     };
@@ -78,6 +83,7 @@ pub(crate) fn run_on_object<T>(class: &str, id: &str, body: impl FnOnce() -> T) 
     let run = Run {
         user: with(|world| world.user.clone()),
         is_visitor: with(|world| world.is_visitor),
+        is_for_client: with(|world| world.user.is_some() || world.is_visitor),
         ..new_run(class, Some(id), Kind::Plain)
     };
     in_turn(class, run, || Ok(body())).unwrap_or_else(|error| panic!("{error:?}"))
@@ -158,6 +164,7 @@ fn new_run(class: &ClassEntry, id: Option<&str>, kind: Kind) -> Run {
         tentative: BTreeMap::new(),
         user: None,
         is_visitor: false,
+        is_for_client: false,
         calling_class: None,
     }
 }
@@ -193,6 +200,7 @@ fn admit(
     let run = Run {
         user: user.cloned(),
         is_visitor: user.is_none(),
+        calling_class: with(|world| world.runs.last().map(|run| run.class.clone())),
         ..new_run(class, id, Kind::ReadOnly)
     };
     let ask = || Ok(rule(user.cloned().map(Into::into).as_ref(), name));

@@ -80,6 +80,8 @@ pub(super) struct Run {
     pub(super) user: Option<Identity>,
     /// Without a user, its client has only the rights of a visitor.
     pub(super) is_visitor: bool,
+    /// It runs for a user or visitor, so `authorize` decides about its calls of public methods.
+    pub(super) is_for_client: bool,
     pub(super) calling_class: Option<String>,
 }
 

@@ -21,6 +21,14 @@ impl Guest for Room {
         fields::set_text(&format!("member:{user}"), "true");
     }
 
+    fn admit(user: String, ms: u64) {
+        let key = format!("member:{user}");
+        if fields::get(&key).is_none() {
+            Self::invite(user);
+        }
+        fields::expire(&key, Some(ms));
+    }
+
     fn kick(user: String) {
         fields::delete(&format!("member:{user}"));
     }
@@ -99,9 +107,9 @@ impl Guest for Room {
     }
 
     fn visit(room: String) -> String {
-        call(&room, "post", r#"["a visitor"]"#).expect("a count");
+        call(&room, "post", r#"["a visitor"]"#).unwrap_or_else(|error| fail_with(&error));
         Self::post(format!("a visit to {room}"));
-        call(&room, "whoami", "").expect("an identity")
+        call(&room, "whoami", "").unwrap_or_else(|error| fail_with(&error))
     }
 
     fn resign(room: String) {
@@ -127,6 +135,12 @@ fn call(room: &str, method: &str, arguments: &str) -> Result<String, objects::Er
     };
     let result = objects::invoke(&other, method, arguments.as_bytes())?;
     Ok(String::from_utf8(result).expect("JSON"))
+}
+
+/// Ends the run as an SDK does for the failure of a call that the code has not caught.
+fn fail_with(error: &objects::Error) -> ! {
+    context::abort(context::AbortKind::Trap, &format!("{error:?}"), "");
+    unreachable!("the turn has ended")
 }
 
 export!(Room);

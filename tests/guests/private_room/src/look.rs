@@ -40,6 +40,10 @@ pub(crate) fn look(class: &str, what: &str) -> Result<String, String> {
             Err(objects::Error::Problem(problem)) => Ok(problem.code),
             Err(objects::Error::Failed(error)) => Err(error),
         },
+        "notes" => match objects::invoke(&room(subject), "notes", b"") {
+            Ok(notes) => Ok(text(notes)),
+            Err(error) => crate::fail_with(&error),
+        },
         "before" => {
             let now = std::time::UNIX_EPOCH.elapsed().expect("a time");
             Ok((now.as_millis() < subject.parse().expect("milliseconds")).to_string())

@@ -112,6 +112,11 @@ class Club(ForMembers):
     def peek(id: str) -> list[str]:
         return remote(Club, id, as_caller=True).view()[0]
 
+    @staticmethod
+    @public
+    def glance(id: str) -> list[str]:
+        return remote(Club, id).view()[0]
+
 
 @dataclass
 class Poster:

@@ -61,6 +61,11 @@ def test_function_calls_an_object_with_the_rights_of_its_caller(oprc: TestServer
     assert_denied(lambda: oprc.as_user("bob").functions(Club).peek(id))
 
 
+def test_authorize_decides_about_a_nested_call_for_a_user(oprc: TestServer, id: str) -> None:
+    assert oprc.as_user("ann").functions(Club).glance(id) == ["ann"]
+    assert_denied(lambda: oprc.as_user("bob").functions(Club).glance(id))
+
+
 def test_rule_does_not_serve_the_other_classes_of_its_component(oprc: TestServer) -> None:
     assert "authorize" in str(assert_denied(oprc.as_user("ann").object(Shop).add))
 

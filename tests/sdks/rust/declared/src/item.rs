@@ -121,6 +121,12 @@ impl Item {
         results.flatten().count()
     }
 
+    /// Adds a piece to one item, by an ordinary call.
+    #[public]
+    pub fn restock_one(item: String) -> bool {
+        Self::try_at(item).restock(1).is_ok()
+    }
+
     /// The items with fewer pieces than this.
     #[public]
     pub fn low_stock(below: u32) -> Vec<String> {

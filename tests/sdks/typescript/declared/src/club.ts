@@ -107,6 +107,11 @@ export class Club {
     return remote<Club>("Club", id, { asCaller: true }).view().notes;
   }
 
+  /** @public */
+  static glance(id: string) {
+    return remote<Club>("Club", id).view().notes;
+  }
+
   private static work() {
     return "reply";
   }

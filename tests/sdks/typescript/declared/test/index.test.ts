@@ -417,6 +417,13 @@ test("a function calls an object with the rights of its caller", async () => {
   await expect(peek(server.asVisitor())).rejects.toMatchObject({ code: "unauthenticated" });
 });
 
+test("authorize decides about a public method that a function calls for a user", async () => {
+  const { id } = await foundClub();
+  const glance = (user: string) => server.as(user).functions<typeof Club>("Club").glance(id);
+  expect(await glance("ann")).toEqual(["first"]);
+  await expect(glance("bob")).rejects.toMatchObject(DENIED);
+});
+
 test("a test sees the exception that is hidden from its user", async () => {
   const crashed = server.as("ann").functions<typeof Club>("Club").crash();
   await expect(crashed).rejects.toThrow(/hidden from the user: .*too far[^]*src\/club\.ts:\d+/);

@@ -131,6 +131,7 @@ in_both!(authorize_decides_about_visitors_and_calls_as_the_caller, {
     }
     let items = ["tea", "milk"].map(str::to_owned).to_vec();
     assert_eq!(functions!(Item).restock_all(items), 1);
+    assert!(!functions!(Item).restock_one("tea".to_owned()));
 
     user!();
     assert_eq!(at!(Item, "tea").view()["on_hand"], 0);

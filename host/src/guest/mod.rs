@@ -17,6 +17,7 @@ pub(crate) mod function_access;
 mod function_calls;
 pub(crate) mod live_reads;
 pub(crate) mod method_access;
+mod method_hint;
 mod nested_calls;
 mod overtaken_queries;
 mod questions;

@@ -26,6 +26,7 @@ use uuid::Uuid;
 use super::effect_claim::EffectClaim;
 use super::external_calls;
 use super::function_access::FunctionAccess;
+use super::method_hint::method_hint;
 use super::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
@@ -77,9 +78,17 @@ impl GuestRunner {
             return (Err(problem), access);
         }
 
+        let is_exported = (class.component).has_method(&class.name, context.method.as_str());
+        let unknown = (!is_exported).then(|| context.clone());
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
-        self.schedule(context, run).await
+        let (mut result, access) = self.schedule(context, run).await;
+        if let (Err(problem), Some(call)) = (&mut result, unknown)
+            && problem.kind() == Code::NotFound
+        {
+            problem.hint = method_hint(&class.class, &call, access.object().is_none());
+        }
+        (result, access)
     }
 
     /// Like [`Self::call`], for a turn of a workflow whose guest may stay for the next one.

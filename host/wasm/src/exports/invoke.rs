@@ -37,7 +37,9 @@ impl Guest<'_> {
         let arguments = (call.method.as_str(), &call.payload[..]);
         let problem = match func.call_async(self.store, arguments).await?.0 {
             Ok(bytes) => return Ok(handler_output(bytes, call.accept)),
-            Err(HandlerError::UnknownMethod) => unknown_method(call, "none of that name"),
+            Err(HandlerError::UnknownMethod) => {
+                unknown_method(call).hint("its methods: none of that name")
+            }
             Err(HandlerError::Failed(text)) => handler_error(text, payload_bytes_max(call)),
         };
         Err(problem.into())
@@ -148,7 +150,8 @@ fn handler_output(bytes: Vec<u8>, accept: PayloadForm) -> CallOutput {
     }
 }
 
-pub(crate) fn unknown_method(call: &CallContext, methods: &str) -> Problem {
+/// The runtime does not know which methods the caller may call, so the host adds their names.
+pub(crate) fn unknown_method(call: &CallContext) -> Problem {
     let detail = format!("class {} has no method `{}`", call.class, call.method);
-    Problem::new(Code::NotFound, detail).hint(format!("its methods: {methods}"))
+    Problem::new(Code::NotFound, detail)
 }

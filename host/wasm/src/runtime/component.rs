@@ -26,7 +26,7 @@ use crate::engine_config::{initial_bytes_of, slots_of};
 use crate::error::{busy, error_chain, invalid};
 use crate::exports::{
     ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, OTHER_WIT_HINT,
-    StateExport, check_import_versions, check_imports, names, unknown_method,
+    StateExport, check_import_versions, check_imports, unknown_method,
 };
 use crate::imports::{missing_spin_imports, with_spin_imports};
 use crate::instance::{
@@ -277,7 +277,7 @@ impl LoadedComponent {
         };
         let export = methods
             .get(call.method.as_str())
-            .ok_or_else(|| unknown_method(call, &names(methods)))?;
+            .ok_or_else(|| unknown_method(call))?;
         if export.bytes_to_bytes && call.form == PayloadForm::Raw {
             return Ok(CallPlan::Bytes(export));
         }

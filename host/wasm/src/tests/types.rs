@@ -200,12 +200,11 @@ async fn method_without_result_has_no_payload_and_nan_is_a_trap() {
 }
 
 #[tokio::test]
-async fn unknown_method_is_rejected_with_the_known_ones() {
+async fn unknown_method_is_rejected() {
     let fixture = super::Fixture::new();
     let component = fixture.load(&super::guest("guest_empty")).await.unwrap();
     let problem = call_error(&component, json("nope", ""), Code::NotFound).await;
     assert_eq!(problem.detail, "class Bench has no method `nope`");
-    assert_eq!(problem.hint, "its methods: add, echo, noop, reads");
 }
 
 #[tokio::test]

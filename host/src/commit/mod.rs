@@ -8,7 +8,7 @@
 pub(crate) mod deletion;
 mod expiry_timer;
 pub(crate) mod external_write;
-mod outgoing;
+pub(crate) mod outgoing;
 pub(crate) mod proposal;
 pub(crate) mod triggers;
 pub(crate) mod write_set;

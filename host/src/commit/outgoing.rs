@@ -8,6 +8,7 @@ use oprc_types::limits::WORKFLOW_BYTES_MAX;
 use oprc_types::wire::JobKind;
 use oprc_wasm::{GuestMessage, Purpose, ReplyTo};
 
+use crate::components::receiver_checks::no_such_task;
 use crate::problems::check_limit;
 use crate::turn::request::payload_form;
 use crate::turn::snapshot::TurnSnapshot;
@@ -15,7 +16,8 @@ use crate::turn::snapshot::TurnSnapshot;
 /// A message of the object of `snapshot`, whose code is that of `sender`.
 ///
 /// # Errors
-/// `invalid` if the class lacks the task or the method for the reply; `write-limit` for a signal.
+/// `invalid` if the class lacks the task, or the method for the reply is public; `write-limit` for
+/// a signal.
 pub(super) fn outgoing(
     catalog: &CatalogView,
     sender: &Class,
@@ -74,10 +76,7 @@ pub(super) fn outgoing(
 
     match kind {
         MessageKind::Task if sender.settings.kind_of(&message.method) != MethodKind::Task => {
-            let detail = format!("class {} has no task `{}`", sender.name, message.method);
-            let hint = "mark the function as a task, or list it in `tasks` in the manifest; for a \
-                        worker, in `tasks` of [class.external]";
-            return Err(Problem::new(Code::Invalid, detail).hint(hint));
+            return Err(no_such_task(&sender.name, &message.method));
         }
         MessageKind::Signal => check_signal(snapshot, message)?,
         _ => {}
@@ -112,22 +111,7 @@ fn reply_address(
             let method = catalog
                 .exported_name(name, Some(object), &method)
                 .to_string();
-            let class = catalog
-                .class(name.as_str())
-                .map(|class| class.serving(CallTarget::Object(object)));
-            let lacks_it = |class: &Class| !class.generic && class.method_like(&method).is_none();
-            if class.is_some_and(lacks_it) || sender.settings.is_external(&method) {
-                let detail = format!("class {name} has no method `{method}` for the reply");
-                return Err(Problem::new(Code::Invalid, detail));
-            }
-            if sender.settings.is_public(&method, false) || sender.settings.is_public(&method, true)
-            {
-                let detail = format!(
-                    "the reply method `{method}` is public, so a client could forge the reply"
-                );
-                let hint = "remove its mark or its entry in [class.allow], or name another method";
-                return Err(Problem::new(Code::Invalid, detail).hint(hint));
-            }
+            check_reply_not_public(sender, &method)?;
             Ok(ReplyAddress {
                 partition,
                 method,
@@ -136,6 +120,20 @@ fn reply_address(
             })
         }
     }
+}
+
+/// Checks that no client can call the method that gets a reply. `method` is its exported name.
+///
+/// # Errors
+/// `invalid`
+pub(crate) fn check_reply_not_public(class: &Class, method: &str) -> Result<(), Problem> {
+    if !class.settings.is_public(method, false) && !class.settings.is_public(method, true) {
+        return Ok(());
+    }
+    let detail =
+        format!("the reply method `{method}` is public, so a client could forge the reply");
+    let hint = "remove its mark or its entry in [class.allow], or name another method";
+    Err(Problem::new(Code::Invalid, detail).hint(hint))
 }
 
 /// Checks that the workflows that get a signal have capacity for it. Commits in flight are not

@@ -5,4 +5,5 @@ pub(crate) mod fetch;
 pub(crate) mod field_checks;
 pub(crate) mod maintenance;
 pub(crate) mod preload;
+pub(crate) mod receiver_checks;
 pub(crate) mod warm_up;

@@ -29,6 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::read_consistency::confirm_object_read;
 use crate::components::class_registry::find_class;
+use crate::components::receiver_checks::ReceiverChecks;
 use crate::metrics::Metrics;
 use crate::problems::{is_transient, purged};
 
@@ -51,6 +52,7 @@ pub(crate) struct ObjectClient {
     pub(crate) runtime: Runtime,
     /// One slot for each query that scans on this host.
     pub(crate) scans: ClassPool,
+    pub(crate) receivers: ReceiverChecks,
 }
 
 impl ObjectClient {
@@ -62,6 +64,7 @@ impl ObjectClient {
     ) -> Self {
         Self {
             scans: ClassPool::new(SCANS_MAX),
+            receivers: ReceiverChecks::default(),
             odgm,
             cluster: ClusterClient::new(mesh.clone()),
             mesh,

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::external_access::{AuthorizationState, ExternalAccess, RunMode};
 use super::field_scans;
+use super::message_checks::check_message;
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::{Lookup, WriteBuffer};
 use crate::durable::state_machine::LazyTurn;
@@ -366,6 +367,7 @@ impl ObjectAccess for MethodAccess {
 
     fn send(&mut self, message: GuestMessage) -> Result<(), Problem> {
         self.check_writable("send", message.method.as_str())?;
+        check_message(&self.external.client.receivers, &self.snapshot, &message)?;
         self.changes
             .messages
             .send(message, &self.snapshot.location.limits)

@@ -16,6 +16,7 @@ mod field_scans;
 pub(crate) mod function_access;
 mod function_calls;
 pub(crate) mod live_reads;
+mod message_checks;
 pub(crate) mod method_access;
 mod method_hint;
 mod nested_calls;

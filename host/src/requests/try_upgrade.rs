@@ -145,7 +145,9 @@ pub(super) fn planned_snapshot(
     location.limits = class.class.settings.limits;
     let term = location.partition.leader_term()?;
     let reader = location.partition.object_snapshot(location.class, object)?;
-    TurnSnapshot::new(&class.name, object, location, term, reader, None)
+    let mut snapshot = TurnSnapshot::new(&class.name, object, location, term, reader, None)?;
+    snapshot.is_trial = true;
+    Ok(snapshot)
 }
 
 /// The failure of a deployment whose hook has failed on an object.

@@ -63,3 +63,9 @@ pub(crate) fn arguments(key: &str, outcome: &Outcome) -> Bytes {
     json.extend_from_slice(b"}]");
     json.into()
 }
+
+/// The [`arguments`] of a reply that any task or request can cause, whatever it returns: a failure.
+pub(crate) fn example_arguments() -> Bytes {
+    let failure = Problem::new(Code::Trap, "the method has failed");
+    arguments("key", &Outcome::failed(failure))
+}

@@ -38,6 +38,8 @@ pub(crate) struct TurnSnapshot {
     pub(crate) start_ms: u64,
     /// What guests have used in the attempt. `None` if none has run.
     pub(crate) processor_time: Option<Duration>,
+    /// A deployment tries code that is not deployed yet on this snapshot, and commits nothing.
+    pub(crate) is_trial: bool,
     /// The field with the state version, once [`Self::is_outdated`] has read it. The runtime asks
     /// for it again, and in a large object each read goes to the database.
     state_version: OnceLock<Option<Bytes>>,
@@ -94,6 +96,7 @@ impl TurnSnapshot {
             head,
             speculative,
             processor_time: None,
+            is_trial: false,
             state_version: OnceLock::new(),
         }))
     }

@@ -57,7 +57,8 @@ pub use instance::{
 };
 pub use limits::ScheduledCall;
 pub use runtime::{
-    LoadedComponent, Runtime, RuntimeConfig, RuntimeUsage, SuspendedGuest, WorkflowOutput,
+    LoadedComponent, ParameterTypes, Runtime, RuntimeConfig, RuntimeUsage, SuspendedGuest,
+    WorkflowOutput,
 };
 pub use serve::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 

@@ -121,12 +121,14 @@ fn deeply_nested_dead_letter_hides_no_failures() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let class = Class::deploy(&server, "Failing", guests::mailer(), ONE_ATTEMPT).await;
+        // Only a generic handler lets a sender pass such arguments.
+        let class = Class::deploy(&server, "Failing", guests::kv(), ONE_ATTEMPT).await;
+        let sender = Class::deploy(&server, "Sender", guests::mailer(), "").await;
         let payload = "[".repeat(50_000) + &"]".repeat(50_000);
         let message = json!({
             "class": class.name, "id": "bob", "method": "stubborn", "payload": payload, "delay": 0,
         });
-        let sent = class.object("alice").invoke("post", message).await;
+        let sent = sender.object("alice").invoke("post", message).await;
         sent.expect(204);
         eventually("the message is a dead letter", || async {
             let letters = class

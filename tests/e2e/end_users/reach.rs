@@ -162,7 +162,7 @@ async fn reply_method_cannot_be_public(kind: Kind) {
             "{problem}"
         );
     }
-    room.invoke("request-notes", json!(["proceed"]))
+    room.invoke("request-notes", json!(["heard"]))
         .await
         .expect(204);
 }

@@ -29,6 +29,8 @@ const STRING_BYTES: usize = size_of::<String>() + 16;
 pub(crate) struct ArgumentMemory {
     bytes_max: usize,
     reserved: usize,
+    /// False if the arguments are only checked. Then each list is decoded as an empty one.
+    keeps_lists: bool,
 }
 
 impl ArgumentMemory {
@@ -37,6 +39,16 @@ impl ArgumentMemory {
         Self {
             bytes_max,
             reserved: 0,
+            keeps_lists: true,
+        }
+    }
+
+    /// Like [`Self::new`], for arguments that are only checked. The items of lists count for the
+    /// limit, but take no memory.
+    pub(crate) fn for_check(bytes_max: usize) -> Self {
+        Self {
+            keeps_lists: false,
+            ..Self::new(bytes_max)
         }
     }
 
@@ -184,6 +196,7 @@ pub(crate) fn json_value(text: String) -> Val {
 /// Converts bytes to the value of a `list<u8>`.
 pub(super) fn bytes_value(bytes: &[u8], memory: &mut ArgumentMemory) -> Result<Val, ValueError> {
     memory.reserve(bytes.len().saturating_mul(VALUE_BYTES))?;
+    let bytes = if memory.keeps_lists { bytes } else { &[] };
     Ok(Val::List(bytes.iter().copied().map(Val::U8).collect()))
 }
 
@@ -282,10 +295,15 @@ impl<'a> Input<'a> {
 
     fn list(&self, ty: &WitType, memory: &mut ArgumentMemory) -> Result<Val, ValueError> {
         let mut items = Vec::new();
+        let mut index = 0;
         for_each_child(self.json, |_, item| {
             // a growing list may have twice the capacity that it needs
             memory.reserve(VALUE_BYTES)?;
-            items.push(decode(item, ty, &self.path.index(items.len()), memory)?);
+            let item = decode(item, ty, &self.path.index(index), memory)?;
+            if memory.keeps_lists {
+                items.push(item);
+            }
+            index += 1;
             Ok(())
         })?;
         Ok(Val::List(items))

@@ -34,6 +34,7 @@ mod state_schema;
 mod string_formats;
 #[cfg(test)]
 mod tests;
+mod type_text;
 mod validation;
 mod wit_to_json;
 mod wit_types;
@@ -45,5 +46,6 @@ pub(crate) use json_to_wit::{ArgumentMemory, json_value};
 pub use signature::NOTHING_WRITTEN;
 pub use signature::{CallOutput, too_large};
 pub(crate) use signature::{Signature, bytes_output, handler_error};
+pub(crate) use type_text::parse_type;
 pub(crate) use wit_to_json::list_bytes;
 pub(crate) use wit_types::{NAMES_BYTES_MAX, TypeBudget, UnsupportedType, WitType, convert_type};

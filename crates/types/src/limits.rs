@@ -429,8 +429,12 @@ pub const CONCURRENCY: LimitSetting = LimitSetting {
     default: 0,
     cap: 100_000,
 };
-/// Attempts before a message becomes a dead letter, if the manifest does not set it.
-pub const MESSAGE_ATTEMPTS_DEFAULT: u32 = 8;
+/// Attempts before a message becomes a dead letter, if the manifest does not set it. With their
+/// backoff they take seven and a half hours, so messages keep their order through an outage of a
+/// service.
+pub const MESSAGE_ATTEMPTS_DEFAULT: u32 = 100;
+/// The same for a task with a reply. Its owner handles the failure, and gets it after 25 seconds.
+pub const REPLYING_TASK_ATTEMPTS_DEFAULT: u32 = 8;
 /// Largest number of attempts in a manifest; more is `invalid`.
 pub const MESSAGE_ATTEMPTS_MAX: u32 = 100;
 

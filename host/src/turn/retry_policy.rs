@@ -19,7 +19,8 @@ use oprc_odgm::{MessageKind, ReadyKey, SettleAction, SettleMessage, shortened_pr
 use oprc_types::catalog::{ClassLimits, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{
-    MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS, WORKFLOW_ATTEMPTS_DEFAULT,
+    MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS, REPLYING_TASK_ATTEMPTS_DEFAULT,
+    WORKFLOW_ATTEMPTS_DEFAULT,
 };
 use oprc_types::wire::{OutcomeKind, TurnEffects};
 use oprc_wasm::is_slow_request;
@@ -65,9 +66,10 @@ pub(crate) struct RetryPolicy {
 
 impl RetryPolicy {
     /// The policy for the messages and asynchronous calls of a class.
-    fn of_messages(settings: &ClassSettings, kind: MessageKind) -> Self {
+    fn of_messages(settings: &ClassSettings, kind: MessageKind, has_reply: bool) -> Self {
         let attempts = match settings.message_attempts {
             _ if kind == MessageKind::ResumedWorkflow => workflow_attempts(settings),
+            0 if kind == MessageKind::Task && has_reply => REPLYING_TASK_ATTEMPTS_DEFAULT,
             0 => MESSAGE_ATTEMPTS_DEFAULT,
             attempts => attempts,
         };
@@ -151,7 +153,7 @@ pub(crate) fn decide_retry(
         is_step,
         ..
     } = source.delivery()?;
-    let policy = RetryPolicy::of_messages(settings, kind);
+    let policy = RetryPolicy::of_messages(settings, kind, has_reply);
     if is_final(problem, source) {
         // The failure is the outcome of the invocation, or the reply.
         let mut reply = replies::failed(problem);
@@ -414,6 +416,30 @@ mod tests {
         ] {
             assert!(pauses(code, 0), "{code:?}");
         }
+    }
+
+    #[test]
+    fn default_attempts_outlast_an_outage_unless_the_owner_of_a_task_waits() {
+        let lasts_ms = |kind, has_reply| {
+            let (settings, trap) = (ClassSettings::default(), Problem::new(Code::Trap, "x"));
+            let pause_ms = |attempts| {
+                let source = TurnSource::Message {
+                    delivery: Delivery {
+                        kind,
+                        has_reply,
+                        ..delivery(attempts)
+                    },
+                    trigger_depth: 0,
+                };
+                let settle = decide_retry(&trap, source, &settings, 0)?;
+                (settle.action() == SettleAction::Retry).then_some(settle.retry_at_ms)
+            };
+            (0..1_000).map_while(pause_ms).sum::<u64>()
+        };
+        assert_eq!(lasts_ms(MessageKind::Plain, false) / 3_600_000, 7);
+        assert_eq!(lasts_ms(MessageKind::Plain, true) / 3_600_000, 7);
+        assert_eq!(lasts_ms(MessageKind::Task, false) / 3_600_000, 7);
+        assert_eq!(lasts_ms(MessageKind::Task, true) / 1_000, 25);
     }
 
     #[test]

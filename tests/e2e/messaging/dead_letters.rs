@@ -136,8 +136,8 @@ async fn message_in_back_off_shows_its_error_and_is_retried(server: Server) {
     assert_eq!(notes(&receiver).await, [1]);
 }
 
-/// Messages to a missing class wait briefly and then become dead letters. They can be retried once
-/// the class exists.
+/// With the default attempts, a message outlasts a long absence of its class, and keeps its place
+/// before the next message of its sender.
 async fn messages_to_a_missing_class(server: Server) {
     let class = deploy(&server, "").await;
     let late = Class {
@@ -145,23 +145,27 @@ async fn messages_to_a_missing_class(server: Server) {
         name: format!("{}-late", class.name),
     };
     let receiver = late.object("r");
-    class
-        .object("s")
-        .invoke("post", note(&late, &receiver, 1, 0, None))
-        .await
-        .expect(204);
-    eventually("the missing class has a dead letter", || async {
-        let listing = late.http.get(late.path() + "/work?state=dead-letter");
-        (listing.send().await.status == 200).then_some(())
+    for n in [1, 2] {
+        let message = note(&late, &receiver, n, 0, None);
+        class.object("s").invoke("post", message).await.expect(204);
+    }
+    let failing = eventually("the first message has had many attempts", || async {
+        drop(late.http.post(late.path() + "/work/retry").send().await);
+        let listing = late.http.get(late.path() + "/work?state=retrying");
+        let message = listing.send().await.json()["items"][0].clone();
+        (message["attempts"].as_u64() >= Some(20)).then_some(message)
     })
     .await;
-    let dead = dies(&late, 1).await;
-    assert_eq!(dead[0]["problem"]["code"], "not-found");
+    assert_eq!(failing["problem"]["code"], "not-found");
+
     late.redeploy(guests::mailer(), "").await.expect(201);
-    let retry = format!("{}/work/retry", late.path());
-    let retried = late.http.post(retry).send().await.expect(200);
-    assert_eq!(retried.json()["count"], 1);
-    counts_to(&receiver, 1).await;
+    eventually("the messages have run", || async {
+        late.retry_work("object=r").await;
+        late.work("").await.is_empty().then_some(())
+    })
+    .await;
+    counts_to(&receiver, 2).await;
+    assert_eq!(notes(&receiver).await, [1, 2]);
 }
 
 #[test]

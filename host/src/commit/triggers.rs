@@ -26,8 +26,8 @@ use crate::problems::is_undecided;
 use crate::turn::request::MethodCall;
 use crate::turn::snapshot::TurnSnapshot;
 
-/// Bytes of old and new value in one message. Larger values are left out, as if the trigger had
-/// `values = false`.
+/// Bytes of old and new value in one message. Larger values are left out, and the message says so
+/// with the member `omitted`.
 const VALUES_BYTES_MAX: usize = 512 * 1024;
 
 /// What happened to a field or a method.
@@ -38,6 +38,8 @@ pub(crate) struct TriggeringEvent {
     pub(crate) subject: String,
     pub(crate) old: Option<Bytes>,
     pub(crate) new: Option<Bytes>,
+    /// The values are larger than [`VALUES_BYTES_MAX`], so the event does not keep them.
+    pub(crate) is_omitted: bool,
     /// Why a method failed.
     pub(crate) problem: Option<String>,
 }
@@ -69,10 +71,13 @@ struct TriggerPayload<'a> {
     new: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    omitted: bool,
 }
 
 /// The messages that the triggers of `class` send for these events of an object. `version` is the
-/// object's version after the commit.
+/// object's version after the commit. `is_accepted` says whether the receiver takes a message: the
+/// record `change` of WIT cannot get the member `omitted`, so not every receiver knows that member.
 ///
 /// # Errors
 /// `write-limit` if there are more messages than the class may send, or more bytes than it may
@@ -83,6 +88,7 @@ pub(crate) fn messages(
     object: &ObjectId,
     version: u64,
     events: &[TriggeringEvent],
+    is_accepted: impl Fn(&GuestMessage) -> bool,
 ) -> Result<Vec<GuestMessage>, Problem> {
     let limits = &class.settings.limits;
     let mut messages = Vec::new();
@@ -90,7 +96,12 @@ pub(crate) fn messages(
     for event in events {
         let triggers = class.settings.triggers.iter();
         for trigger in triggers.filter(|trigger| trigger.fires_on(event.kind, &event.subject)) {
-            let message = message(trigger, name, object, version, event)?;
+            let build = |omitted| message(trigger, name, object, version, event, omitted);
+            let omitted = trigger.values && event.is_omitted;
+            let mut message = build(omitted)?;
+            if omitted && !is_accepted(&message) {
+                message = build(false)?;
+            }
             bytes += message.payload.len();
             messages.push(message);
             if messages.len() as u64 > limits.messages_max || bytes as u64 > limits.write_kib * 1024
@@ -102,18 +113,40 @@ pub(crate) fn messages(
     Ok(messages)
 }
 
+/// An example of the message that a trigger of the class `name` sends for an event of this `kind`.
+///
+/// # Errors
+/// `invalid` for a name in the trigger.
+pub(crate) fn example_message(
+    trigger: &Trigger,
+    name: &ClassName,
+    kind: TriggerEvent,
+) -> Result<GuestMessage, Problem> {
+    use TriggerEvent::{Complete, Create, Delete, Error, Update};
+
+    let value = |is_there: bool| is_there.then(|| Bytes::from_static(b"1"));
+    let event = TriggeringEvent {
+        kind,
+        subject: trigger.subject.replace('*', "a"),
+        old: value(matches!(kind, Update | Delete)),
+        new: value(matches!(kind, Create | Update | Complete)),
+        is_omitted: false,
+        problem: (kind == Error).then(|| "it has failed".to_owned()),
+    };
+    message(trigger, name, &ObjectId::parse("a")?, 1, &event, false)
+}
+
 fn message(
     trigger: &Trigger,
     name: &ClassName,
     object: &ObjectId,
     version: u64,
     event: &TriggeringEvent,
+    omitted: bool,
 ) -> Result<GuestMessage, Problem> {
     let is_of_field = event.kind.is_field_event();
-    let size = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-    let with_values = trigger.values && size(&event.old) + size(&event.new) <= VALUES_BYTES_MAX;
     let encoded =
-        |value: &Option<Bytes>| Some(STANDARD.encode(value.as_ref().filter(|_| with_values)?));
+        |value: &Option<Bytes>| Some(STANDARD.encode(value.as_ref().filter(|_| trigger.values)?));
     let payload = TriggerPayload {
         class: name.as_str(),
         object: object.as_str(),
@@ -124,6 +157,7 @@ fn message(
         old: encoded(&event.old),
         new: encoded(&event.new),
         problem: event.problem.as_deref(),
+        omitted,
     };
     let payload = serde_json::to_vec(&[payload]).map_err(|error| {
         Problem::new(
@@ -180,11 +214,14 @@ pub(crate) fn event_of(
     };
     let triggers = &class.settings.triggers;
     let has_trigger = triggers.iter().any(|trigger| trigger.listens_to(kind));
+    let returned = result.as_ref().ok().and_then(|ok| ok.payload.as_ref());
+    let is_omitted = returned.is_some_and(|value| value.len() > VALUES_BYTES_MAX);
     has_trigger.then(|| TriggeringEvent {
         kind,
         subject: call.method.as_str().to_owned(),
         old: None,
-        new: result.as_ref().ok().and_then(|ok| ok.payload.clone()),
+        new: returned.filter(|_| !is_omitted).cloned(),
+        is_omitted,
         problem: result.as_ref().err().map(error_text),
     })
 }
@@ -379,8 +416,9 @@ impl<'a> FieldEvents<'a> {
         }
 
         self.messages += messages;
-        let bytes = [&old, &new].into_iter().flatten().map(Bytes::len).sum();
-        let is_sent = bytes <= VALUES_BYTES_MAX && fired.any(|trigger| trigger.values);
+        let bytes: usize = [&old, &new].into_iter().flatten().map(Bytes::len).sum();
+        let is_omitted = bytes > VALUES_BYTES_MAX;
+        let is_sent = !is_omitted && fired.any(|trigger| trigger.values);
         let (old, new) = if is_sent { (old, new) } else { (None, None) };
         self.bytes += if is_sent { bytes } else { 0 };
         let event = TriggeringEvent {
@@ -388,6 +426,7 @@ impl<'a> FieldEvents<'a> {
             subject: key.to_owned(),
             old,
             new,
+            is_omitted,
             problem: None,
         };
         self.by_key.insert(position, event);

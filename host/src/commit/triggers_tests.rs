@@ -34,6 +34,7 @@ fn event(
         subject: subject.into(),
         old: old.map(bytes),
         new: new.map(bytes),
+        is_omitted: false,
         problem: None,
     }
 }
@@ -44,7 +45,7 @@ fn fired(
 ) -> Result<Vec<(Option<String>, Value)>, Problem> {
     let name = ClassName::parse("Order").unwrap();
     let object = ObjectId::parse("o1").unwrap();
-    let sent = messages(class, &name, &object, 7, events)?
+    let sent = messages(class, &name, &object, 7, events, |_| true)?
         .into_iter()
         .map(|message| {
             assert_eq!(
@@ -99,12 +100,17 @@ fn values_are_sent_only_if_configured_and_small_enough() {
         (&Value::Null, &Value::Null)
     );
     let with = class(&trigger("\"update\"", "field = \"*\"", true, ""));
-    let large = |bytes| TriggeringEvent {
-        new: Some(vec![0; bytes].into()),
-        ..event(TriggerEvent::Update, "k", None, None)
+    let large = |class: &Class, bytes| {
+        let mut events = FieldEvents::new(class);
+        let new = Some(vec![0; bytes].into());
+        events.add("k", Some(Bytes::new()), new).unwrap();
+        let events = Vec::from_iter(events.by_key.into_values());
+        let change = fired(class, &events).unwrap().remove(0).1;
+        (change["new"].is_string(), change["omitted"] == true)
     };
-    assert!(fired(&with, &[large(VALUES_BYTES_MAX)]).unwrap()[0].1["new"].is_string());
-    assert!(fired(&with, &[large(VALUES_BYTES_MAX + 1)]).unwrap()[0].1["new"].is_null());
+    assert_eq!(large(&with, VALUES_BYTES_MAX), (true, false));
+    assert_eq!(large(&with, VALUES_BYTES_MAX + 1), (false, true));
+    assert_eq!(large(&without, VALUES_BYTES_MAX + 1), (false, false));
 }
 
 #[test]

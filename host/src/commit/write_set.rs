@@ -23,6 +23,7 @@ use super::triggers;
 use super::triggers::{ReadBudget, TriggeringEvent, event_of, field_events};
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::ObjectChange;
+use crate::components::receiver_checks::{LaterCall, check_once};
 use crate::problems::purged;
 use crate::turn::replies;
 use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
@@ -282,7 +283,13 @@ impl<'a> WriteSetBuilder<'a> {
     ) -> Result<WriteSet, Problem> {
         let TurnSnapshot { class, object, .. } = self.snapshot;
         let version = version_after(self.snapshot.base().version, set.change.change);
-        let messages = triggers::messages(self.class, class, object, version, events)?;
+        let is_accepted = |message: &GuestMessage| {
+            let catalog = self.snapshot.location.catalog();
+            let receiver = catalog.class(message.class.as_str());
+            receiver
+                .is_none_or(|receiver| check_once(receiver, LaterCall::of_json(message)).is_ok())
+        };
+        let messages = triggers::messages(self.class, class, object, version, events, is_accepted)?;
         self.send(&mut set, messages, true)?;
         if !set.messages.sends.is_empty() {
             check_timers(self.snapshot.timer_totals()?, &set.messages)?;

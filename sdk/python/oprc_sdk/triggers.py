@@ -27,3 +27,5 @@ class Change:
     """The new value of the field or the result of the method, if the trigger asks for values."""
     problem: str | None = None
     """Why the method failed."""
+    omitted: bool = False
+    """True if `old` and `new` are left out, because they have more than 512 KiB together."""

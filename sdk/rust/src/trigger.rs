@@ -27,6 +27,9 @@ pub struct Change {
     pub new: Option<Bytes>,
     /// Why the method failed.
     pub problem: Option<String>,
+    /// True if `old` and `new` are left out, because they have more than 512 KiB together.
+    #[serde(default)]
+    pub omitted: bool,
 }
 
 /// What a trigger has fired on.

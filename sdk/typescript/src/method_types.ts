@@ -18,6 +18,8 @@ export type Change = {
   new?: Uint8Array;
   /** Why the method failed. */
   problem?: string;
+  /** True if `old` and `new` are left out, because they have more than 512 KiB together. */
+  omitted?: boolean;
 };
 
 /** Whether a method with the parameters `A` is a workflow. The second condition is for `any`. */

@@ -112,6 +112,11 @@ pub enum Feature {
     ExpiringReads,
     /// The catalog records the JWT issuer whose subjects are the ids of users.
     FirstIssuer,
+    /// A deployment checks that the new code accepts the waiting timers and messages.
+    MessageTrial,
+    /// A partition stores when an object was erased, and drops the messages that were sent to the
+    /// object before that time.
+    ErasureTimes,
 }
 
 impl Feature {
@@ -123,7 +128,9 @@ impl Feature {
             | Self::TimelessRequestKeys
             | Self::NestedAuthorization
             | Self::ExpiringReads
-            | Self::FirstIssuer => ClusterVersion(33),
+            | Self::FirstIssuer
+            | Self::MessageTrial
+            | Self::ErasureTimes => ClusterVersion(33),
         }
     }
 }

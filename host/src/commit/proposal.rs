@@ -82,6 +82,7 @@ pub(crate) fn commit_of(
     let mut keys = write_set.change.writes.iter().map(|write| &write.key);
     let lists_expiries = keys.any(|key| is_time_record(key))
         && (snapshot.location.catalog().version()).has(Feature::ExpiringReads);
+    let has_feature = |feature| snapshot.location.catalog().version().has(feature);
     Commit {
         term: snapshot.term,
         class: snapshot.location.class,
@@ -94,6 +95,8 @@ pub(crate) fn commit_of(
         erasure: write_set.erases.then(|| Erasure {
             class: snapshot.class.to_string(),
         }),
+        stores_erasure_time: write_set.change.change.ends_incarnation()
+            && has_feature(Feature::ErasureTimes),
         invocation: invocation.to_owned(),
         outcome: write_set.outcome,
         emitted: write_set.events,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use oprc_odgm::{Rejection, StoredResult};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::Written;
+use oprc_types::wire::{Invoked, OutcomeKind, Written};
 use oprc_wasm::{CallOutput, InstanceLease, is_refusal};
 
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
@@ -17,6 +17,7 @@ use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::reply;
 use crate::guest::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::problems::{checked, is_outcome, is_undecided, is_unfinished};
+use crate::turn::replies;
 use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::retry_policy::RetryPolicy;
 use crate::turn::snapshot::TurnSnapshot;
@@ -258,6 +259,33 @@ impl RunOutcome {
             }
         }
         Self::Completed(run)
+    }
+
+    /// The outcome of a message that was sent before its receiver was erased. The message is
+    /// dropped without a run. A client or a sender that waits for the result gets a `conflict`.
+    pub(super) fn of_erased(request: &TurnRequest<'_>, snapshot: Box<TurnSnapshot>) -> Self {
+        let detail = "the object was erased after the call was sent, so the method did not run";
+        let problem = Problem::new(Code::Conflict, detail);
+        let mut write_set = WriteSet::dropping(request.source);
+        if let Some(settle) = &mut write_set.messages.settle
+            && request.source.has_reply()
+        {
+            // A step that merely fails would be sent again, and would then create the object.
+            let is_step = request.source.delivery().is_some_and(|it| it.is_step);
+            let mut reply = replies::failed(&problem);
+            if is_step {
+                reply.set_kind(OutcomeKind::Cancelled);
+            }
+            settle.outcome = Some(reply);
+        }
+        write_set.store_outcome(request, &snapshot, Err(&problem));
+        Self::Completed(Box::new(CompletedRun {
+            snapshot,
+            reply: Ok(StoredResult::Invoked(Invoked::default())), // the delivery has not failed
+            write_set: Some(write_set),
+            mode: RunMode::Plain,
+            lease: None,
+        }))
     }
 
     /// The outcome of a turn without a guest: a write from outside, or the expiry of a field.

@@ -482,6 +482,12 @@ impl TurnExecutor {
             }
         }
 
+        match request.source.is_for_erased(&snapshot) {
+            Ok(false) => {}
+            Ok(true) => return RunOutcome::of_erased(request, snapshot),
+            Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
+        }
+
         let target = CallTarget::Object(request.object);
         let builder = |class| WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
         let planned = match &body {

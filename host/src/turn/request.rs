@@ -111,6 +111,8 @@ pub(crate) struct Delivery {
     pub(crate) is_step: bool,
     /// See [`Message::receiver_incarnation`].
     pub(crate) incarnation: Option<u64>,
+    /// When the message was sent, if an erasure of its receiver after that time drops it.
+    pub(crate) sent_ms: Option<u64>,
 }
 
 impl Delivery {
@@ -406,6 +408,7 @@ impl TurnSource {
             has_reply: message.message.reply_to.is_some(),
             is_step: of_step.is_some(),
             incarnation: message.message.receiver_incarnation(),
+            sent_ms: is_dropped_by_erasure(&message.message).then_some(message.message.sent_ms),
         };
         let message = &message.message;
         match &message.async_invocation {
@@ -436,6 +439,20 @@ impl TurnSource {
     pub(crate) fn is_for_deleted(self, current: Tag) -> bool {
         let wanted = self.delivery().and_then(|delivery| delivery.incarnation);
         wanted.is_some_and(|wanted| wanted != current.incarnation)
+    }
+
+    /// Whether the call delivers a message that was sent before the last erasure of its receiver.
+    /// The two times can be from the clocks of different hosts.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn is_for_erased(self, receiver: &TurnSnapshot) -> Result<bool, Problem> {
+        let Some(sent_ms) = self.delivery().and_then(|delivery| delivery.sent_ms) else {
+            return Ok(false);
+        };
+        let messages = receiver.location.partition.messages();
+        let erased_ms = messages.erased_at_ms(receiver.location.class, receiver.object.as_str())?;
+        Ok(erased_ms.is_some_and(|erased_ms| sent_ms <= erased_ms))
     }
 
     /// Whether the call delivers a message whose sender gets a reply.
@@ -478,6 +495,15 @@ fn new_age(invocation: &str) -> TurnAge {
         begun_ms: now_ms(),
         number: hasher.finish(),
     }
+}
+
+/// Whether a message must not run if its receiver was erased after it was sent. A message for one
+/// incarnation has the exact check of [`TurnSource::is_for_deleted`] instead, and an erasure waits
+/// for the workflows that have begun.
+fn is_dropped_by_erasure(message: &Message) -> bool {
+    message.is_call()
+        && message.receiver_incarnation().is_none()
+        && message.kind() != MessageKind::ResumedWorkflow
 }
 
 /// The form of the arguments that a guest passes to a call or message.

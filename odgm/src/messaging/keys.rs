@@ -28,6 +28,7 @@
 //! | `09 10, group` | a group with unfinished tasks |
 //! | `09 11, class, object` | number of the object's dead letters, and which are erased |
 //! | `09 12, class number, state, object, workflow` | an ended workflow of a deleted object, until it expires |
+//! | `09 18, class number, digest of an object id` | when the object was last erased |
 //! | `0a 00, to partition` | bounds of the outbox for this partition |
 //! | `0a 01, from partition` | high-water mark: number of the last message accepted from this partition |
 //! | `0b, class, index, nth` | a dead letter |
@@ -40,6 +41,7 @@
 
 use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::JobKind;
+use sha2::{Digest as _, Sha256};
 
 use crate::error::OdgmError;
 use crate::records::{DeadLetterKey, EndState, JobAddress, Message, ReadyKey};
@@ -71,6 +73,8 @@ pub(super) const FAILURE: Kind = Kind(&[0x09, 0x0c]);
 pub(crate) const TASK_GROUP: Kind = Kind(&[0x09, 0x10]);
 const OBJECT_LETTERS: Kind = Kind(&[0x09, 0x11]);
 pub(super) const HIDDEN_WORKFLOW: Kind = Kind(&[0x09, 0x12]);
+/// Written only with `Feature::ErasureTimes`.
+pub(crate) const ERASURE_TIME: Kind = Kind(&[0x09, 0x18]);
 pub(super) const OUTBOX: Kind = Kind(&[0x0a, 0x00]);
 pub(crate) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
 
@@ -215,6 +219,12 @@ pub(super) fn object_letters(class: &str, object: &str) -> Vec<u8> {
     OBJECT_LETTERS.text(class).raw(object)
 }
 
+/// The time of the last erasure of an object. A timer can wait for years, so this record stays until
+/// its class is purged. The id of the object can be personal data, so the key has only its digest.
+pub(super) fn erasure_time(class: ClassId, object: &str) -> Vec<u8> {
+    ERASURE_TIME.class(class).raw(&Sha256::digest(object)[..16])
+}
+
 /// Takes the last bytes off a key. Keys are parsed from their end, so they may still have the
 /// prefix of their partition.
 pub(super) fn take_last<const N: usize>(key: &mut &[u8]) -> Result<[u8; N], OdgmError> {
@@ -279,6 +289,11 @@ mod tests {
         );
         assert_eq!(READY_MESSAGE.0, [9, 1]);
         assert_eq!(OUTBOX.0, [10, 0]);
+        let digest = 0xba78_16bf_8f01_cfea_4141_40de_5dae_2223_u128.to_be_bytes();
+        assert_eq!(
+            erasure_time(ClassId(1), "abc"),
+            [&[9, 0x18, 0, 0, 0, 0, 0, 0, 0, 1], &digest[..]].concat()
+        );
         assert_eq!(DEAD_LETTER.text("C"), [11, b'C', 0, 0]);
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use oprc_types::id::{ClassId, ClassName, PartitionId};
-use oprc_types::wire::{CloseConnection, JobKind};
+use oprc_types::wire::{CloseConnection, JobKind, MessageStage};
 use rocksdb::WriteBatch;
 
 use super::apply::{MessageStore, MessageTransaction, Record, Records};
@@ -190,6 +190,32 @@ impl<'s> Messages<'s> {
     pub fn is_being_deleted(self, class: ClassId, object: &str) -> Result<bool, OdgmError> {
         let key = keys::timer_name(class, object, DELETION_TIMER);
         Ok(self.get::<ReadyKey>(&key)?.is_some())
+    }
+
+    /// When an object was last erased, in milliseconds since the Unix epoch by the partition's
+    /// clock. `None` if it never was, or only before `Feature::ErasureTimes`.
+    pub fn erased_at_ms(self, class: ClassId, object: &str) -> Result<Option<u64>, OdgmError> {
+        self.get(&keys::erasure_time(class, object))
+    }
+
+    /// A page of the messages of all classes that wait in one stage.
+    pub fn stage_page(
+        self,
+        stage: MessageStage,
+        range: PageRange<'_>,
+    ) -> Result<RecordPage<Message>, OdgmError> {
+        let kind = match stage {
+            MessageStage::Timer => keys::TIMER,
+            MessageStage::Parked => keys::PARKED_TIMER,
+            MessageStage::Outbox => return self.page(keys::OUTBOX_MESSAGE.0, range),
+            MessageStage::Queue => return self.page(keys::QUEUED_MESSAGE.0, range),
+        };
+        let RecordPage { items, more } = self.page::<TimerRecord>(kind.0, range)?;
+        let items = items
+            .into_iter()
+            .map(|(position, timer)| (position, timer.outgoing.message))
+            .collect();
+        Ok(RecordPage { items, more })
     }
 
     /// Up to `limit` unfinished workflows of an object.

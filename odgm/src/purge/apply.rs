@@ -9,6 +9,8 @@ use rocksdb::WriteBatch;
 
 use crate::error::OdgmError;
 use crate::locks::{LockWrite, ObjectLocks as _, put_lock};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
 use crate::records::{ClassRevisionRecord, ClassUsage, PurgeClass, PurgeState};
 use crate::storage::ReplicaState;
 
@@ -38,6 +40,7 @@ pub(crate) fn put_purge(
             space.class_packs_prefix(class),
             space.class_indexes(class),
             space.class_index_rows_prefix(class),
+            space.message_record(&keys::ERASURE_TIME.class(class)),
         ] {
             state.db.delete_all(batch, prefix);
         }

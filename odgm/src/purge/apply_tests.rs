@@ -11,7 +11,6 @@ use oprc_types::wire::Tag;
 
 use super::*;
 use crate::idempotency::stored_tests::short_call;
-use crate::messaging::keys::KeyParts as _;
 use crate::messaging::{
     MessageStore as _, MessageTransaction, Messages, QueueDepths, keys as message_keys,
     purge_timers, send,

@@ -84,6 +84,10 @@ pub struct Commit {
     /// it.
     #[prost(message, optional, tag = "40")]
     pub erasure: Option<Erasure>,
+    /// If the commit erases its object, on its own request or on an earlier one, it stores the time
+    /// of the erasure (`Feature::ErasureTimes`).
+    #[prost(bool, tag = "57")]
+    pub stores_erasure_time: bool,
     /// Begins or ends the lock of the object.
     #[prost(oneof = "LockChange", tags = "20, 21, 22, 23")]
     pub lock_change: Option<LockChange>,

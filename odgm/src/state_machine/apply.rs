@@ -130,6 +130,9 @@ fn end_incarnation(
     let erasure = commit.erasure.as_ref().or(requested.as_ref());
     if let Some(erasure) = erasure {
         messaging::erase_dead_letters(messages, &erasure.class, &commit.object)?;
+        if commit.stores_erasure_time {
+            messaging::store_erasure_time(messages, commit.class, &commit.object)?;
+        }
     }
     Ok(erasure.is_some())
 }

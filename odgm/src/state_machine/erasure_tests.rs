@@ -9,6 +9,7 @@ use oprc_types::wire::{Emitted, ObjectAction, Tag};
 use crate::events::{EventFilter, read_events};
 use crate::idempotency::read_outcome_for_replay;
 use crate::idempotency::stored_tests::{HOUR, call};
+use crate::messaging::Messages;
 use crate::objects::CommittedState as _;
 use crate::records::{Change, Commit, CommitReply, Erasure, StoredResult};
 use crate::storage::ReplicaState;
@@ -25,6 +26,28 @@ fn erasure(change: Change) -> Commit {
 fn is_erased(state: &ReplicaState, invocation: &str) -> bool {
     let stored = state.stored_outcome(ClassId(1), "o", invocation).unwrap();
     stored.unwrap().outcome.result == Some(StoredResult::Erased(true))
+}
+
+#[test]
+fn only_an_erasure_of_the_newer_format_stores_its_time() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let erased_at_ms = || Messages(&state).erased_at_ms(ClassId(1), "o").unwrap();
+    let deletion = |invocation, erases: bool, stores_erasure_time| Commit {
+        change: Change::Delete as i32,
+        erasure: erases.then(|| Erasure { class: "C".into() }),
+        stores_erasure_time,
+        ..call(invocation)
+    };
+
+    let others = [
+        deletion("older", true, false),
+        deletion("plain", false, true),
+    ];
+    apply_timed(&state, 1, HOUR, &others);
+    assert_eq!(erased_at_ms(), None);
+    apply_timed(&state, 2, 2 * HOUR, &[deletion("newer", true, true)]);
+    assert_eq!(erased_at_ms(), Some(2 * HOUR));
 }
 
 #[test]

@@ -127,7 +127,9 @@ fn check_kept(old: &Line, current: Option<&Line>) -> Option<String> {
     let Some(current) = current else {
         let remedy = match old.kind {
             kind if kind.has_rust_names() => "keep it, or add its new name to formats/renames.txt",
-            Kind::Manifest | Kind::Setting => "keep it, or delete its released line and put the upgrade step into the changelog",
+            Kind::Manifest | Kind::Setting => {
+                "keep it, or delete its released line and put the upgrade step into the changelog"
+            }
             _ => "keep it",
         };
         return Some(format!("`{old}` is released and is gone: {remedy}"));

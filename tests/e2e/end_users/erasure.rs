@@ -1,6 +1,8 @@
 //! An erasure makes the history of an object unreadable for each caller.
 
-use oprc_tests::{Call, Events, Kind, Object, Server, embedded, eventually, run, saga};
+use oprc_tests::{
+    Call, Class, Events, Kind, Object, Server, embedded, eventually, guests, run, saga,
+};
 use serde_json::{Value, json};
 
 use super::scripted_rooms::{act, deploy, idle, output_of, script};
@@ -8,7 +10,9 @@ use super::scripted_rooms::{act, deploy, idle, output_of, script};
 embedded!(
     erasure_waits_for_workflows_and_is_not_weakened_by_a_deletion,
     atomic_method_erases_all_or_nothing,
-    asynchronous_calls_and_dead_letters_are_erased
+    asynchronous_calls_and_dead_letters_are_erased,
+    earlier_messages_do_not_create_an_erased_object_again,
+    waiting_asynchronous_call_fails_after_an_erasure
 );
 
 const SECRET: &str = "post start:secret";
@@ -159,5 +163,63 @@ async fn asynchronous_calls_and_dead_letters_are_erased(server: Server) {
     let purge = format!("{}/work/purge?state=dead-letter", rooms.path());
     rooms.http.post(&purge).send().await.ok();
     idle(&room).await;
+    room.get().await.expect(404);
+}
+
+async fn earlier_messages_do_not_create_an_erased_object_again(server: Server) {
+    let rooms = deploy(&server, "").await;
+    let mailer = Class::deploy(&server, "Mailer", guests::mailer(), "").await;
+    let (erased, deleted) = (rooms.object("erased"), rooms.object("deleted"));
+    let send = async |to: &Object, delay: u64| {
+        let message = json!([rooms.name, to.id, "post", r#"["late"]"#, delay]);
+        mailer.object("m").invoke("post", message).await.expect(204);
+    };
+    let exists = async |room: &Object| (room.get().await.status == 200).then_some(());
+    act(&erased, "k", "post").await;
+    act(&deleted, "k", "post").await;
+
+    // A message, a timer and a request wait while their method cannot run.
+    let quarantine = format!("{}/quarantine/post", rooms.path());
+    rooms.http.put(&quarantine).send().await.expect(204);
+    send(&erased, 0).await;
+    send(&erased, 1_000).await;
+    send(&deleted, 1_000).await;
+    act(&rooms.object("asker"), "k", "request:erased").await;
+    act(&rooms.object("asker"), "other", "post").await;
+    let version = rooms.object("asker").version().await;
+    erase(&erased).send().await.expect(204);
+    deleted.delete().send().await.expect(204);
+
+    rooms.http.delete(&quarantine).send().await.expect(204);
+    eventually("the messages have run", || async {
+        rooms.retry_work("state=retrying").await;
+        exists(&deleted).await?;
+        (rooms.object("asker").version().await > version).then_some(())
+    })
+    .await;
+    idle(&erased).await;
+    erased.get().await.expect(404);
+
+    send(&erased, 0).await;
+    eventually("a later message creates the object", || exists(&erased)).await;
+}
+
+async fn waiting_asynchronous_call_fails_after_an_erasure(server: Server) {
+    let rooms = deploy(&server, "").await;
+    let room = rooms.object("r");
+    let submit = |key, words| script(&room, key, words).header("prefer", "respond-async");
+    // The first call waits for its next attempt, and the second one waits behind it.
+    submit("first", "trap").send().await.expect(202);
+    submit("second", "post").send().await.expect(202);
+    erase(&room).send().await.expect(204);
+
+    let invocation = eventually("the second call has ended", || async {
+        rooms.retry_work("state=retrying").await;
+        let invocation = submit("second", "post").send().await.json();
+        (invocation["state"] == "failed").then_some(invocation)
+    })
+    .await;
+    assert_eq!(invocation["problem"]["code"], "conflict");
+    assert_says_erased(&invocation);
     room.get().await.expect(404);
 }

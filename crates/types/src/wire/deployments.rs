@@ -177,6 +177,66 @@ impl PathTrial {
     pub const SAMPLE: u64 = 200;
 }
 
+/// Checks some waiting messages of a partition against a version that is not deployed yet, without
+/// any effect (`Feature::MessageTrial`).
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TryMessages {
+    /// The class as the deployment would leave it, with its canary.
+    #[prost(message, required, tag = "1")]
+    pub class: Class,
+    /// The partition.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
+    /// Which messages of the partition to check.
+    #[prost(enumeration = "MessageStage", tag = "3")]
+    pub stage: i32,
+    /// [`MessagesTried::next`] of the request before; empty for the first one.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub after: Bytes,
+}
+
+/// Where a message waits (`Feature::MessageTrial`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageStage {
+    /// In the sender's partition, because it is not due yet.
+    Timer = 0,
+    /// In the sender's partition, because a turn has locked the sender.
+    Parked = 1,
+    /// In the sender's partition, until the receiver's partition has accepted it.
+    Outbox = 2,
+    /// In a delivery queue of the receiver's partition.
+    Queue = 3,
+}
+
+impl MessageStage {
+    /// All stages, in the order in which a message passes them.
+    pub const ALL: [Self; 4] = [Self::Timer, Self::Parked, Self::Outbox, Self::Queue];
+}
+
+/// The answer to [`TryMessages`] (`Feature::MessageTrial`).
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct MessagesTried {
+    /// The messages that the deployed version accepts and the next one would reject, by the name of
+    /// their method.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub rejected: BTreeMap<String, RejectedMessages>,
+    /// Where the next request continues; absent at the end.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub next: Option<Bytes>,
+}
+
+/// The waiting messages for one method that a version would reject (`Feature::MessageTrial`).
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RejectedMessages {
+    /// Their number.
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    /// Why the first message would be rejected. The subject describes that message.
+    #[prost(message, required, tag = "2")]
+    pub example: Problem,
+}
+
 /// How far a deployment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]

@@ -63,8 +63,9 @@ pub use connections::{
 };
 pub use consistency::Consistency;
 pub use deployments::{
-    DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, PathTrial, ReadDeployment,
-    TrialProgress, TryUpgrade, TryWorkflows, UpgradeTried, WorkflowsTried,
+    DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, MessageStage, MessagesTried,
+    PathTrial, ReadDeployment, RejectedMessages, TrialProgress, TryMessages, TryUpgrade,
+    TryWorkflows, UpgradeTried, WorkflowsTried,
 };
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION};

@@ -98,6 +98,18 @@ pub(crate) fn requested_erasure(
     Ok(erasure.map(|mark| Erasure { class: mark.class }))
 }
 
+/// Stores the time of an erasure. The host drops the messages that were sent to the object up to
+/// this time, because they would create the object again.
+pub(crate) fn store_erasure_time(
+    messages: &mut MessageTransaction<'_>,
+    class: ClassId,
+    object: &str,
+) -> Result<(), OdgmError> {
+    let now_ms = messages.now_ms()?;
+    messages.put(keys::erasure_time(class, object), &now_ms);
+    Ok(())
+}
+
 /// Whether the object is marked for deletion, and has no workflow left.
 pub(super) fn is_closing(
     messages: &MessageTransaction<'_>,

@@ -16,6 +16,7 @@ export function deployForm({ signal }) {
   const loseState = textInput();
   const force = h("input", { type: "checkbox", onchange: clear });
   const pauseWorkflows = h("input", { type: "checkbox", onchange: clear });
+  const failMessages = h("input", { type: "checkbox", onchange: clear });
   const canary = h("input", { type: "number", min: 1, max: 99, oninput: clear });
 
   const add = async (added) => {
@@ -60,6 +61,7 @@ export function deployForm({ signal }) {
         class: name.value.trim(),
         force: force.checked || undefined,
         pause_workflows: pauseWorkflows.checked || undefined,
+        fail_messages: failMessages.checked || undefined,
         lose_state: loseState.value.split(",").map((field) => field.trim()),
         canary: canary.value,
       };
@@ -111,6 +113,7 @@ export function deployForm({ signal }) {
     ),
     h("label", { class: "check" }, force, "Allow changes that break callers"),
     h("label", { class: "check" }, pauseWorkflows, "Allow changes that pause waiting workflows"),
+    h("label", { class: "check" }, failMessages, "Allow changes that reject waiting messages"),
     h(
       "label",
       {},

@@ -204,6 +204,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "force": deploy.force,
         "lose_state": class.lose_state,
         "pause_workflows": deploy.pause_workflows,
+        "fail_messages": deploy.fail_messages,
         "grid": settings.grid,
         "http": settings.http_origins,
         "tcp": settings.tcp_addresses,

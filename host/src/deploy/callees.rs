@@ -1,5 +1,5 @@
-//! Checks the names of the classes that a component calls. A message to a class that does not exist
-//! would fail only after the method that has sent it.
+//! Checks the names of the classes that a component or a trigger calls. A message to a class that
+//! does not exist would fail only after the method that has sent it.
 //!
 //! Such a class may belong to a project that is deployed later, so an unknown name is only a
 //! warning. It refuses the deployment if it is nearly that of a known class.
@@ -12,8 +12,8 @@ use oprc_wasm::LoadedComponent;
 /// From this length on, a name can have two typing errors.
 const LONG_NAME_BYTES: usize = 8;
 
-/// Returns the warnings about the classes that the component of `part` calls, unless an earlier
-/// class has the same component.
+/// Returns the warnings about the classes that the triggers of `part` call. They include the classes
+/// that its component calls, unless an earlier class has the same component.
 ///
 /// # Errors
 /// `invalid-component` for a name that seems misspelt, unless the deployment is forced.
@@ -23,16 +23,24 @@ pub(super) fn check_callees(
     part: &ClassDeployment,
     component: &LoadedComponent,
 ) -> Result<Vec<String>, Problem> {
-    let callees = component.callees();
     let first = deploy.classes.iter().find(|it| it.digest == part.digest);
-    if callees.is_empty() || first.is_some_and(|first| first.class != part.class) {
+    let mut callees = Vec::new();
+    if first.is_none_or(|first| first.class == part.class) {
+        let names = component.callees().into_iter();
+        callees.extend(names.map(|name| ("the code".to_owned(), name)));
+    }
+    for (trigger, number) in part.settings.triggers.iter().zip(1..) {
+        let caller = format!("trigger {number} of {}", part.class);
+        callees.push((caller, trigger.class.as_str()));
+    }
+    if callees.is_empty() {
         return Ok(Vec::new());
     }
 
     let known = known_classes(view, deploy);
     let mut warnings = Vec::new();
-    for name in callees.into_iter().filter(|name| !known.contains(name)) {
-        let fault = format!("the code calls the class {name}, which is not deployed");
+    for (caller, name) in callees.into_iter().filter(|it| !known.contains(&it.1)) {
+        let fault = format!("{caller} calls the class {name}, which is not deployed");
         match known.iter().find(|other| is_misspelling(name, other)) {
             Some(meant) if !deploy.force => {
                 let detail = format!("{fault}; did you mean {meant}?");

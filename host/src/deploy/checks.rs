@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::callees::check_callees;
 use super::context::DeployContext;
+use super::trigger_targets::rejected_triggers;
 use crate::components::class_registry::{component_missing, egress_policy};
 
 /// The result of [`check_deployment`].
@@ -62,7 +63,19 @@ pub(super) async fn check_deployment(
     let changes = revisions.iter().cloned().map(ClassChange::from).collect();
     let planned = host.odgm.catalog().preview(changes, now_ms());
     refusals.extend(planned.as_ref().err().cloned());
+    let versions = planned.as_deref().unwrap_or_default();
     for (part, warnings) in deploy.classes.iter().zip(&mut warnings) {
+        if let Some(next) = versions.iter().find(|it| it.class.name == part.class) {
+            let rejected = rejected_triggers(&host.odgm.catalog().view(), versions, &next.class);
+            if deploy.force {
+                warnings.extend(rejected.into_iter().map(|problem| problem.detail));
+            } else {
+                refusals.extend(rejected.into_iter().map(|problem| {
+                    let hint = format!("{}; deploy that first, or add --force", problem.hint);
+                    problem.hint(hint)
+                }));
+            }
+        }
         let revision = revisions.iter().find(|it| it.class.as_str() == part.class);
         let Some(reason) = revision.and_then(|it| why_irreversible(host, it)) else {
             continue;

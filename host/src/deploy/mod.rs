@@ -6,7 +6,9 @@
 //!    grids compile them.
 //! 3. **Replay.** The partitions try their waiting workflows in the new code.
 //! 4. **Index.** They build the indexes that the new versions add, and try the upgrade hooks.
-//! 5. **Commit.** One entry of the catalog checks the change again, and switches all classes.
+//! 5. **Check messages.** If a new version accepts less, the partitions check their waiting timers
+//!    and messages against it. This comes late, because the old versions go on sending.
+//! 6. **Commit.** One entry of the catalog checks the change again, and switches all classes.
 //!
 //! The old versions serve all calls until the last step, so a failure before it needs no repair.
 
@@ -16,7 +18,9 @@ mod context;
 mod deployments;
 mod distribution;
 mod indexes;
+mod message_trial;
 mod operations;
+mod trigger_targets;
 mod upgrade_trial;
 mod workflow_trial;
 

@@ -21,6 +21,8 @@ use super::context::DeployContext;
 use super::deployments::{NewDeployment, Progress};
 use super::distribution::distribute;
 use super::indexes::build_indexes;
+use super::message_trial::try_messages;
+use super::trigger_targets::rejected_triggers;
 use super::upgrade_trial::try_upgrades;
 use super::workflow_trial::{judge, may_pause_workflows, try_workflows};
 
@@ -114,12 +116,7 @@ async fn prepare(
         deadline,
     ))
     .await?;
-    for (all, more) in warnings
-        .iter_mut()
-        .zip(judge(pauses, deploy.pause_workflows)?)
-    {
-        all.extend(more);
-    }
+    add_warnings(&mut warnings, judge(pauses, deploy.pause_workflows)?);
 
     progress.begin(DeploymentState::Indexing);
     build_indexes(host, &planned, deadline).await?;
@@ -131,6 +128,9 @@ async fn prepare(
         deadline,
     ))
     .await?;
+
+    let failures = Box::pin(try_messages(host, &planned, deploy.fail_messages, deadline));
+    add_warnings(&mut warnings, failures.await?);
 
     for (revision, start) in revisions.iter_mut().zip(starts) {
         revision.start = Some(start);
@@ -149,6 +149,13 @@ async fn commit(
         .change_classes(changes, now_ms(), operations)
         .await?;
     Ok(DeployedClasses { items })
+}
+
+/// Appends to the warnings of each class.
+fn add_warnings(warnings: &mut [Vec<String>], more: Vec<Vec<String>>) {
+    for (all, more) in warnings.iter_mut().zip(more) {
+        all.extend(more);
+    }
 }
 
 fn with_warnings(mut deployed: DeployedClasses, warnings: Vec<Vec<String>>) -> DeployedClasses {
@@ -221,6 +228,11 @@ pub(crate) async fn preview(
             Err(refusal) => refusals.push(refusal),
         }
     }
+    let names = planned.iter().map(|next| &next.class.name);
+    match Box::pin(try_messages(host, &planned, deploy.fail_messages, deadline)).await {
+        Ok(accepted) => warnings.extend(named_warnings(names, accepted)),
+        Err(refusal) => refusals.push(refusal),
+    }
     Ok(Box::new(DeploymentPlan {
         classes: planned.into_iter().map(|next| next.class).collect(),
         refusal: Problem::combine(&refusals).map(|problem| problem.on("deploy", deploy.subject())),
@@ -267,6 +279,7 @@ pub(crate) async fn roll_back(
         host,
         changes,
         request.pause_workflows,
+        request.fail_messages,
         operations,
         deadline,
     ))
@@ -288,6 +301,7 @@ pub(crate) async fn promote(
         mut classes,
         scopes,
         pause_workflows,
+        fail_messages,
     } = request;
     let has_canary = |name: &String| {
         let view = host.odgm.catalog().view();
@@ -306,6 +320,7 @@ pub(crate) async fn promote(
         host,
         changes,
         pause_workflows,
+        fail_messages,
         operations,
         deadline,
     ))
@@ -315,13 +330,14 @@ pub(crate) async fn promote(
 /// Switches classes to versions that the catalog has stored, and ends their running deployments.
 ///
 /// # Errors
-/// `conflict` if a class is removed meanwhile, or if workflows would pause without
-/// `pause_workflows`; `invalid-component` if a component no longer loads; `deadline`,
-/// `unavailable`, `no-quorum`.
+/// `conflict` if a class is removed meanwhile, if workflows would pause without `pause_workflows`,
+/// or if messages would fail without `fail_messages`; `invalid-component` if a component no longer
+/// loads; `deadline`, `unavailable`, `no-quorum`.
 async fn redeploy(
     host: &DeployContext,
     changes: Vec<ClassChange>,
     pause_workflows: bool,
+    fail_messages: bool,
     operations: &[AuditedOperation],
     deadline: Instant,
 ) -> Result<DeployedClasses, Problem> {
@@ -333,10 +349,17 @@ async fn redeploy(
     }
     distribute(host, &planned, deadline).await?;
     let pauses = Box::pin(try_workflows(host, &planned, pause_workflows, deadline)).await?;
-    let warnings = judge(pauses, pause_workflows)?;
+    let mut warnings = judge(pauses, pause_workflows)?;
     build_indexes(host, &planned, deadline).await?;
     // Objects that are not upgraded yet have the rows of the present hook.
     Box::pin(try_upgrades(host, &planned, true, None, deadline)).await?;
+    let failures = Box::pin(try_messages(host, &planned, fail_messages, deadline));
+    add_warnings(&mut warnings, failures.await?);
+    // The targets of the triggers of a stored version may have changed since its deployment.
+    for (next, warnings) in planned.iter().zip(&mut warnings) {
+        let rejected = rejected_triggers(&catalog.view(), &planned, &next.class);
+        warnings.extend(rejected.into_iter().map(|problem| problem.detail));
+    }
 
     // That can take long. After a purge, a version number names other code, whose reach was not
     // checked.

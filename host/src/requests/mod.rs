@@ -13,6 +13,7 @@ pub(crate) mod invoke;
 pub(crate) mod query_objects;
 pub(crate) mod read_object;
 pub(crate) mod response_streams;
+pub(crate) mod try_messages;
 pub(crate) mod try_upgrade;
 pub(crate) mod try_workflows;
 pub(crate) mod uploads;

@@ -36,6 +36,7 @@ use crate::requests::invoke::{callee, invoke};
 use crate::requests::query_objects::{count_objects, query_objects};
 use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
 use crate::requests::response_streams::ResponseStreams;
+use crate::requests::try_messages::try_messages;
 use crate::requests::try_upgrade::try_upgrade;
 use crate::requests::try_workflows::try_workflows;
 use crate::requests::uploads::Uploads;
@@ -198,6 +199,9 @@ impl Server {
             Op::TryUpgrade(request) => {
                 answer_to(&*request)(try_upgrade(turns, *request, deadline).await?)
             }
+            Op::TryMessages(request) => {
+                answer_to(&*request)(Box::pin(try_messages(turns, &request)).await?)
+            }
             Op::TryWorkflows(request) => {
                 answer_to(&*request)(Box::pin(try_workflows(turns, &request, deadline)).await?)
             }
@@ -316,6 +320,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
         Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
         Op::TryUpgrade(request) => ("deploy", request.class.name.clone()),
+        Op::TryMessages(request) => ("deploy", request.class.name.clone()),
         Op::TryWorkflows(request) => ("deploy", request.class.name.clone()),
         Op::PruneVersions(prune) => ("delete versions of", prune.class.clone()),
         Op::CloseConnection(close) => ("disconnect from", object(&close.class, &close.object)),

@@ -111,8 +111,8 @@ pub(crate) struct Delivery {
     pub(crate) is_step: bool,
     /// See [`Message::receiver_incarnation`].
     pub(crate) incarnation: Option<u64>,
-    /// When the message was sent, if an erasure of its receiver after that time drops it.
-    pub(crate) sent_ms: Option<u64>,
+    /// An erasure of the receiver after `sent_ms` drops the message.
+    pub(crate) is_dropped_by_erasure: bool,
 }
 
 impl Delivery {
@@ -408,7 +408,7 @@ impl TurnSource {
             has_reply: message.message.reply_to.is_some(),
             is_step: of_step.is_some(),
             incarnation: message.message.receiver_incarnation(),
-            sent_ms: is_dropped_by_erasure(&message.message).then_some(message.message.sent_ms),
+            is_dropped_by_erasure: is_dropped_by_erasure(&message.message),
         };
         let message = &message.message;
         match &message.async_invocation {
@@ -447,12 +447,12 @@ impl TurnSource {
     /// # Errors
     /// The database cannot be read.
     pub(crate) fn is_for_erased(self, receiver: &TurnSnapshot) -> Result<bool, Problem> {
-        let Some(sent_ms) = self.delivery().and_then(|delivery| delivery.sent_ms) else {
+        let Some(delivery) = self.delivery().filter(|it| it.is_dropped_by_erasure) else {
             return Ok(false);
         };
         let messages = receiver.location.partition.messages();
         let erased_ms = messages.erased_at_ms(receiver.location.class, receiver.object.as_str())?;
-        Ok(erased_ms.is_some_and(|erased_ms| sent_ms <= erased_ms))
+        Ok(erased_ms.is_some_and(|erased_ms| delivery.sent_ms <= erased_ms))
     }
 
     /// Whether the call delivers a message whose sender gets a reply.

@@ -1,7 +1,7 @@
 //! Triggers: a change sends one message to the target in the manifest, in the same commit or not at
 //! all.
 
-use oprc_tests::{Class, Object, Server, embedded, eventually, guests};
+use oprc_tests::{Class, Object, Server, embedded, eventually, guests, unique};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -13,6 +13,8 @@ embedded!(
     trigger_can_call_a_function,
     loops_are_cut,
     triggers_are_checked_at_deploy,
+    target_in_another_class_is_checked_at_deploy,
+    message_says_that_large_values_are_omitted,
     triggers_count_towards_the_message_limit
 );
 
@@ -297,6 +299,76 @@ async fn triggers_are_checked_at_deploy(server: Server) {
             "{why}: {reply:?}"
         );
     }
+}
+
+async fn target_in_another_class_is_checked_at_deploy(server: Server) {
+    let (audit, _log, _to) = audit(&server).await;
+    let class = Class::deploy(&server, "Told", guests::mailer(), "").await;
+    let deploy = async |target: &str, method: &str| {
+        let to = format!("class = {target:?}, object = \"$id\", method = {method:?}");
+        let manifest = trigger("\"create\"", "field = \"a\"", &to);
+        class.redeploy_carefully(guests::mailer(), &manifest).await
+    };
+
+    let misspelt = audit.name.replace("Audit", "Audti");
+    let refusal = deploy(&misspelt, "record")
+        .await
+        .problem(Code::InvalidComponent);
+    assert!(
+        refusal["detail"].to_string().contains(&misspelt),
+        "{refusal}"
+    );
+    for (method, reason) in [
+        ("recrod", "has no method `recrod`"),
+        ("note", "expected u32"),
+    ] {
+        let refusal = deploy(&audit.name, method).await.problem(Code::Conflict);
+        assert!(refusal["detail"].to_string().contains(reason), "{refusal}");
+    }
+    let deployed = deploy(&audit.name, "record").await.expect(201).json();
+    assert!(deployed["warnings"][0].is_null(), "{deployed}");
+
+    // The class of another project can come later. Its own deployment checks the method.
+    let later = Class {
+        http: server.http(),
+        name: unique("LaterLedger"),
+    };
+    let deployed = deploy(&later.name, "recrod").await.expect(201).json();
+    assert!(
+        deployed["warnings"].to_string().contains(&later.name),
+        "{deployed}"
+    );
+    let deployed = later.redeploy_carefully(guests::mailer(), "").await.json();
+    assert!(
+        deployed["warnings"].to_string().contains("`recrod`"),
+        "{deployed}"
+    );
+}
+
+async fn message_says_that_large_values_are_omitted(server: Server) {
+    // A generic handler takes any member. It lacks the method, so a dead letter shows the message.
+    let generic = Class::deploy(&server, "Generic", guests::kv(), "messages.attempts = 1").await;
+    let to_generic = format!(
+        "class = {:?}, object = \"o\", method = \"absent\"",
+        generic.name
+    );
+    let (_audit, log, to_audit) = audit(&server).await;
+    let manifest = [to_generic, to_audit].map(|to| trigger("\"create\"", "field = \"a\"", &to));
+    let class = Class::deploy(&server, "Told", guests::mailer(), &manifest.concat()).await;
+
+    let large = json!({ "a": "x".repeat(600 * 1024) });
+    class.object("o").put(&large).send().await.ok();
+    let letter = eventually("the handler has got the message", || async {
+        generic.work("state=dead-letter").await.pop()
+    })
+    .await;
+    let change = &letter["payload"][0];
+    assert!(
+        change["omitted"] == true && change["new"].is_null(),
+        "{change}"
+    );
+    // The record of WIT has no such member, and still gets its message.
+    assert_eq!(wait_for_notes(&log, 1).await, ["o create a v1 - - -"]);
 }
 
 async fn triggers_count_towards_the_message_limit(server: Server) {

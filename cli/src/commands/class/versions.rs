@@ -58,6 +58,9 @@ pub(crate) struct RollbackArgs {
     /// Roll back even if waiting workflows would pause in the earlier code
     #[arg(long)]
     pub(crate) pause_workflows: bool,
+    /// Roll back even if the earlier code would reject waiting timers or messages
+    #[arg(long)]
+    pub(crate) fail_messages: bool,
 }
 
 /// `oprc class promote`.
@@ -68,6 +71,9 @@ pub(crate) struct PromoteArgs {
     /// Promote even if waiting workflows would pause in the code of the canary
     #[arg(long)]
     pub(crate) pause_workflows: bool,
+    /// Promote even if the code of the canary would reject waiting timers or messages
+    #[arg(long)]
+    pub(crate) fail_messages: bool,
 }
 
 /// `oprc class prune`.
@@ -140,14 +146,24 @@ async fn change(client: &Client, action: &str, body: &Value) -> Result<Vec<Deplo
     Ok(result.classes)
 }
 
+/// Adds `fail_messages` to a request only if it is set, because the gateways of earlier releases
+/// reject that member.
+fn with_consent(mut body: serde_json::Value, fail_messages: bool) -> serde_json::Value {
+    if fail_messages {
+        body["fail_messages"] = true.into();
+    }
+    body
+}
+
 /// Makes canaries the current versions.
 pub(super) async fn promote(client: &Client, args: PromoteArgs) -> Result<()> {
     let PromoteArgs {
         of,
         pause_workflows,
+        fail_messages,
     } = args;
     let body = json!({ "classes": of.classes()?, "pause_workflows": pause_workflows });
-    let results = change(client, "promote", &body).await?;
+    let results = change(client, "promote", &with_consent(body, fail_messages)).await?;
     print_results(
         client,
         &results,
@@ -163,9 +179,10 @@ pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()>
         of,
         to,
         pause_workflows,
+        fail_messages,
     } = args;
     let body = json!({ "classes": of.classes()?, "to": to, "pause_workflows": pause_workflows });
-    let results = change(client, "rollback", &body).await?;
+    let results = change(client, "rollback", &with_consent(body, fail_messages)).await?;
 
     let target = to.map_or("the previous version".into(), |to| format!("version {to}"));
     print_results(client, &results, |deployed| {

@@ -73,6 +73,9 @@ pub(crate) struct DeployArgs {
     /// Deploy even if waiting workflows would pause in the new code
     #[arg(long)]
     pub(crate) pause_workflows: bool,
+    /// Deploy even if the new code would reject waiting timers or messages
+    #[arg(long)]
+    pub(crate) fail_messages: bool,
     /// On a terminal, confirm a deployment that cannot be rolled back; elsewhere it gets a warning
     #[arg(long, short)]
     pub(crate) yes: bool,
@@ -193,6 +196,7 @@ async fn upload(
         .switch("force", args.force)
         .query("lose_state", &args.lose_state)
         .switch("pause_workflows", args.pause_workflows)
+        .switch("fail_messages", args.fail_messages)
         .switch("reversible", needs_confirmation)
         .switch("dry_run", args.dry_run)
         .query("canary", args.canary)
@@ -258,6 +262,7 @@ pub(crate) async fn deploy_project(
         let any_field = |class| format!("{class}.{}", ClassDeployment::ANY_FIELD);
         args.lose_state = names.iter().map(any_field).collect();
         args.pause_workflows = true;
+        args.fail_messages = true;
     }
 
     let results = deploy(client, &classes, &args).await?;

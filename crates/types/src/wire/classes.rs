@@ -57,6 +57,10 @@ pub struct Deploy {
     /// Refuse a deployment that cannot be rolled back.
     #[prost(bool, tag = "6")]
     pub reversible: bool,
+    /// Deploy even if the new code would reject waiting timers or messages
+    /// (`Feature::MessageTrial`).
+    #[prost(bool, tag = "12")]
+    pub fail_messages: bool,
 }
 
 impl Deploy {
@@ -127,6 +131,9 @@ pub struct Promotion {
     /// As [`Deploy::pause_workflows`].
     #[prost(bool, tag = "3")]
     pub pause_workflows: bool,
+    /// As [`Deploy::fail_messages`] (`Feature::MessageTrial`).
+    #[prost(bool, tag = "12")]
+    pub fail_messages: bool,
 }
 
 /// Deploys earlier versions of classes again, all at once.
@@ -145,6 +152,9 @@ pub struct Rollback {
     /// As [`Deploy::pause_workflows`].
     #[prost(bool, tag = "4")]
     pub pause_workflows: bool,
+    /// As [`Deploy::fail_messages`] (`Feature::MessageTrial`).
+    #[prost(bool, tag = "12")]
+    pub fail_messages: bool,
 }
 
 /// A class or canary was deployed.

@@ -13,7 +13,8 @@ use super::classes::{
 };
 use super::connections::{CloseConnection, ReportConnections};
 use super::deployments::{
-    DeploymentStatus, ReadDeployment, TryUpgrade, TryWorkflows, UpgradeTried, WorkflowsTried,
+    DeploymentStatus, MessagesTried, ReadDeployment, TryMessages, TryUpgrade, TryWorkflows,
+    UpgradeTried, WorkflowsTried,
 };
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
@@ -214,6 +215,9 @@ pub enum Op {
     /// Try the waiting workflows in the next version of a class.
     #[prost(message, tag = "180")]
     TryWorkflows(Box<TryWorkflows>),
+    /// Check the waiting messages against the next version of a class (`Feature::MessageTrial`).
+    #[prost(message, tag = "187")]
+    TryMessages(Box<TryMessages>),
     /// Delete the old versions of a class.
     #[prost(message, tag = "173")]
     PruneVersions(PruneVersions),
@@ -359,6 +363,9 @@ pub enum Answer {
     /// Of [`Op::TryWorkflows`].
     #[prost(message, tag = "180")]
     WorkflowsTried(WorkflowsTried),
+    /// Of [`Op::TryMessages`] (`Feature::MessageTrial`).
+    #[prost(message, tag = "187")]
+    MessagesTried(MessagesTried),
     /// Of [`Op::PruneVersions`].
     #[prost(message, tag = "173")]
     VersionsPruned(Revision),

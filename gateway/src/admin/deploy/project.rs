@@ -90,6 +90,9 @@ pub(crate) struct RollbackRequest {
     /// Switch even if waiting workflows would pause in that code.
     #[serde(default)]
     pause_workflows: bool,
+    /// Switch even if that code would reject waiting timers or messages.
+    #[serde(default)]
+    fail_messages: bool,
 }
 
 /// What to promote.
@@ -101,6 +104,9 @@ pub(crate) struct PromotionRequest {
     /// Switch even if waiting workflows would pause in that code.
     #[serde(default)]
     pause_workflows: bool,
+    /// Switch even if that code would reject waiting timers or messages.
+    #[serde(default)]
+    fail_messages: bool,
 }
 
 /// Undo the last deployment of a project, or deploy an earlier version of a class again
@@ -116,6 +122,7 @@ pub(crate) async fn roll_back(
         classes,
         to,
         pause_workflows,
+        fail_messages,
     }): Json<RollbackRequest>,
 ) -> Result<Response> {
     let result = async {
@@ -124,6 +131,7 @@ pub(crate) async fn roll_back(
             version: to,
             scopes: context.caller.deployment_scopes(),
             pause_workflows,
+            fail_messages,
         };
         if to == Some(0) {
             let detail = "to = 0 is not allowed: the first version is 1";
@@ -148,6 +156,7 @@ pub(crate) async fn promote(
     Json(PromotionRequest {
         classes,
         pause_workflows,
+        fail_messages,
     }): Json<PromotionRequest>,
 ) -> Result<Response> {
     let result = async {
@@ -155,6 +164,7 @@ pub(crate) async fn promote(
             classes: authorized(&context, &classes)?,
             scopes: context.caller.deployment_scopes(),
             pause_workflows,
+            fail_messages,
         };
         redeploy(&context, op).await.map(respond)
     };

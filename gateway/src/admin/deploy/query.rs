@@ -23,6 +23,8 @@ pub(crate) struct DeployOptions {
     lose_state: Vec<String>,
     /// Deploy even if waiting workflows would pause in the new code.
     pub(super) pause_workflows: bool,
+    /// Deploy even if the new code would reject waiting timers or messages.
+    pub(super) fail_messages: bool,
     /// Refuse a deployment that cannot be rolled back. Otherwise its result has a warning.
     pub(super) reversible: bool,
     /// Deploy as a canary for this percentage of objects.

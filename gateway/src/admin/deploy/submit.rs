@@ -84,6 +84,7 @@ pub(super) async fn deploy(
         canary_percent: options.canary,
         respond_async,
         pause_workflows: options.pause_workflows,
+        fail_messages: options.fail_messages,
         reversible: options.reversible,
     };
     options.add_consents(&mut deploy.classes)?;

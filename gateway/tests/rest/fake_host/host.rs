@@ -379,6 +379,7 @@ impl FakeHost {
             | Op::AwaitObject(_)
             | Op::TryUpgrade(_)
             | Op::TryWorkflows(_)
+            | Op::TryMessages(_)
             | Op::Backup(_) => {
                 return Err(Problem::new(Code::Invalid, "this host has no grid"));
             }

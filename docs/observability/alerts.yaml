@@ -170,6 +170,14 @@ groups:
           summary: "A message on {{ $labels.instance }} has been ready to run for more than a minute"
           description: "Running tasks and waiting workflows do not count, but tasks that wait because of `tasks_max` do."
 
+      - alert: OprcMessagesFailing
+        expr: sum by (instance) (increase(oprc_host_message_attempts_total{result="retried"}[10m])) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages on {{ $labels.instance }} have been failing for half an hour"
+          description: "Later messages of their senders wait. `oprc work ls CLASS --state retrying` lists them with their last errors."
+
       - alert: OprcDeadLetters
         expr: sum by (instance) (increase(oprc_host_message_attempts_total{result="dead"}[15m])) > 0
         labels: { severity: warning }

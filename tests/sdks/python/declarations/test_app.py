@@ -127,6 +127,14 @@ def test_trigger_passes_a_change(oprc: TestServer) -> None:
         change for change in oprc.object(Store, "audit").recorded() if change.object == "watched"
     ]
     assert (change.class_, change.action, change.new) == ("Shop", "create", b'["tea","tea"]')
+    assert not change.omitted
+
+
+def test_trigger_says_that_a_large_value_is_omitted(oprc: TestServer) -> None:
+    oprc.object(Shop, "large").add("x" * 600_000)
+    oprc.wait_until_idle()
+    changes = oprc.object(Store, "audit").recorded()
+    assert [(it.new, it.omitted) for it in changes if it.object == "large"] == [(None, True)]
 
 
 def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServer) -> None:

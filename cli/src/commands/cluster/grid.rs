@@ -24,7 +24,6 @@ pub(crate) enum GridCommand {
     )]
     Create(CreateArgs),
     /// List the grids
-    #[command(alias = "list")]
     Ls,
     /// Change the hosts, replicas or classes of a grid, while its calls continue
     Update(UpdateArgs),

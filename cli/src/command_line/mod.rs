@@ -39,12 +39,15 @@ use crate::commands::update_sdk::{self, UpdateSdkArgs};
 use crate::commands::work::{self, WorkCommand};
 use crate::failure::Result;
 use crate::server::command::{ServerCommand, ServerSettings};
+use crate::server::mesh_config::SECRET_VARIABLE;
 use crate::server::version::VERSION;
 use crate::settings::file::with_settings_file;
 use crate::settings::tuning::Tuning;
+use crate::settings::variables::unknown_variables;
 use crate::telemetry::logging::{
     self, CLIENT_FILTER, DEV_FILTER, LogFormat, SERVER_FILTER, TERMINAL_FILTER, TEST_FILTER,
 };
+use crate::terminal::message;
 use crate::terminal::output::{self, Format};
 
 /// A WebAssembly function host with a built-in object store
@@ -202,7 +205,21 @@ impl Cli {
         logging::init(self.log.clone(), default, self.log_format)
     }
 
+    /// Warns of each `OPRC_*` variable that is no setting: a server in its log, and another command
+    /// on standard error, unless that is reserved for JSON.
+    fn warn_of_unknown_variables(&self) {
+        let names = std::env::vars_os().map(|(name, _)| name.display().to_string());
+        for warning in unknown_variables(Self::command, &[SECRET_VARIABLE], names) {
+            if self.is_server() {
+                tracing::warn!("{warning}");
+            } else if !self.prints_json {
+                message::print(&format!("warning: {warning}"));
+            }
+        }
+    }
+
     pub(crate) async fn run(self) -> Result<()> {
+        self.warn_of_unknown_variables();
         let settings = ServerSettings {
             declaration: Self::command,
             file: self.config,

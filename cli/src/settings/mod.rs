@@ -3,3 +3,4 @@
 
 pub(crate) mod file;
 pub(crate) mod tuning;
+pub(crate) mod variables;

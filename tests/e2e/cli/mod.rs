@@ -14,4 +14,5 @@ mod shell_completion;
 mod terminal_escaping;
 pub(crate) mod test_server;
 mod upgrade;
+mod variables;
 mod worker_status;

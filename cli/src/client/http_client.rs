@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use oprc_types::loopback::is_loopback;
 use oprc_types::path_segment;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
@@ -68,11 +67,6 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Whether the server runs on this machine.
-    pub(crate) fn is_local(&self) -> bool {
-        self.args.server.first().host_str().is_some_and(is_loopback)
-    }
-
     /// Creates a client from the flags. It sends no request yet.
     ///
     /// # Errors
@@ -121,7 +115,8 @@ impl Client {
             .map_err(during("creating the HTTP client"))
     }
 
-    fn server(&self) -> &Url {
+    /// The server that gets the next request.
+    pub(crate) fn server(&self) -> &Url {
         &self.args.server.all()[self.current.load(Ordering::Relaxed)]
     }
 
@@ -140,9 +135,24 @@ impl Client {
     /// # Errors
     /// It cannot, or there is no connection.
     pub(crate) async fn check_ready(&self) -> Result<()> {
+        self.read_readiness().await.map(drop)
+    }
+
+    /// Asks the server whether `oprc dev` or `oprc test-server` has started it. Its address cannot
+    /// tell: a port of this machine may be a tunnel to production.
+    ///
+    /// # Errors
+    /// Those of [`Self::check_ready`].
+    pub(crate) async fn is_development_server(&self) -> Result<bool> {
+        let response = self.read(self.read_readiness().await?).await?;
+        let document = serde_json::from_slice::<serde_json::Value>(&response.body);
+        Ok(document.is_ok_and(|document| document["development"] == true))
+    }
+
+    async fn read_readiness(&self) -> Result<reqwest::Response> {
         let url = url_below(self.server(), &["readyz"]);
         let request = || Ok(self.http.get(url.clone()).timeout(RESPONSE_TIMEOUT));
-        self.open(request).await.map(drop)
+        self.open(request).await
     }
 
     /// Sends the request that `build` returns, and waits for the head of a successful response.

@@ -98,11 +98,12 @@ enum Command {
     New(NewArgs),
     /// Build and deploy a project after each change, and call its methods from a prompt
     ///
-    /// Starts a server unless one answers, with its data in `.oprc` in the project. Shows what the
-    /// methods print. Objects keep their state. A version is deployed even if methods are missing
-    /// or have other types. Ctrl-C ends everything that the command has started.
+    /// Starts a server, with its data in `.oprc` in the project. If a server already answers, the
+    /// command uses it only if another `oprc dev` has started it. Shows what the methods print.
+    /// Objects keep their state. A version is deployed even if methods are missing or have other
+    /// types. Ctrl-C ends everything that the command has started.
     Dev(Remote<DevArgs>),
-    /// Deploy a component as a class
+    /// Build a project, and deploy its classes; or deploy a component as a class
     Deploy(Remote<DeployArgs>),
     /// Call a method of an object, or a function of a class
     Invoke(Remote<InvokeArgs>),
@@ -227,7 +228,7 @@ impl Cli {
         match self.command {
             Command::Server(command) => command.run(Tuning::read(self.tuning)?).await,
             Command::New(args) => new::run(&args),
-            Command::Dev(command) => dev::run(&command.args.dir, command.client, &settings).await,
+            Command::Dev(command) => dev::run(&command.args, command.client, &settings).await,
             Command::Deploy(command) => command.run(deploy::run).await,
             Command::UpdateSdk(args) => update_sdk::run(&args).await,
             Command::Wit => output::raw(WIT_PACKAGE.as_bytes()),

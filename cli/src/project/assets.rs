@@ -64,7 +64,7 @@ pub(crate) fn add_assets(
 /// # Errors
 /// The folder is missing or empty, contains the project, or has too many files; a link leads to
 /// something that is not served.
-pub(super) fn list_assets(project: &Path, folder: &str) -> Result<BTreeMap<String, PathBuf>> {
+pub(crate) fn list_assets(project: &Path, folder: &str) -> Result<BTreeMap<String, PathBuf>> {
     let refused = |why: &str| Failure::Usage(format!("http.assets = {folder:?} {why}"));
     let resolve = |path: &Path| fs::canonicalize(path).map_err(cannot_read(path.display()));
 

@@ -1,9 +1,9 @@
-//! Runs the build command of a project. Its process group never outlives the command.
+//! Runs the build command of a project. No process of a build outlives an interrupted command.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::{fs, io};
 
 use oprc_host::without_assets;
@@ -11,6 +11,7 @@ use oprc_types::manifest::Manifest;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
+use super::cargo_output::newer_source;
 use super::dev_session::DevSession;
 use super::source_files::SourceFiles;
 use crate::failure::{Failure, Result};
@@ -37,6 +38,22 @@ impl Drop for BuildProcesses {
 pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result<()> {
     for command in build_commands(classes.iter().filter(|class| !is_current(dir, class))) {
         run_build_command(command, dir, &[]).await?;
+    }
+    Ok(())
+}
+
+/// Runs the build commands of `classes` for a deployment. It always runs them, because only the
+/// build tool knows all inputs, such as other packages of a workspace and environment variables.
+///
+/// The commands stay in the process group of this process, so Ctrl-C ends them too.
+///
+/// # Errors
+/// A build command fails.
+pub(crate) async fn build_for_deployment(dir: &Path, classes: &[Manifest]) -> Result<()> {
+    for command in build_commands(classes.iter()) {
+        let status = shell(command, dir).env_remove("OPRC_DEV").status().await;
+        let hint = "nothing is deployed; --no-build deploys the files of an earlier build";
+        check_status(status, hint)?;
     }
     Ok(())
 }
@@ -97,6 +114,7 @@ fn is_current(dir: &Path, manifest: &Manifest) -> bool {
     built
         .zip(changed)
         .is_some_and(|(built, changed)| built > changed)
+        && newer_source(&dir.join(component)).is_none()
         && fs::read(dir.join(component)).is_ok_and(|bytes| !is_development_build(&bytes))
 }
 
@@ -105,32 +123,43 @@ fn is_current(dir: &Path, manifest: &Manifest) -> bool {
 /// # Errors
 /// The command cannot be started, or it fails.
 async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &OsStr)]) -> Result<()> {
-    let failed = |error: io::Error| Failure::operation("running the build command", error);
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-c", command])
-        .current_dir(dir)
+    let mut child = shell(command, dir)
         .envs(env.iter().copied())
-        .stdin(Stdio::null())
-        .stdout(io::stderr());
-    let mut child = shell
         .process_group(0)
-        .kill_on_drop(true)
         .spawn()
-        .map_err(failed)?;
+        .map_err(cannot_run)?;
     let id = child.id().and_then(|id| i32::try_from(id).ok());
     let _processes = BuildProcesses(id.and_then(Pid::from_raw));
-    let status = child.wait().await.map_err(failed)?;
+    let hint = "any deployed version keeps running; the next change of a file starts another build";
+    check_status(child.wait().await, hint)
+}
+
+/// The shell for a build command. It stops at the first line that fails: otherwise a later line
+/// would report success, and the output of an earlier build would be deployed.
+fn shell(command: &str, dir: &Path) -> Command {
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-e", "-c", command])
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .stdout(io::stderr())
+        .kill_on_drop(true);
+    shell
+}
+
+fn check_status(status: io::Result<ExitStatus>, hint: &'static str) -> Result<()> {
+    let status = status.map_err(cannot_run)?;
     if status.success() {
-        Ok(())
-    } else {
-        let hint =
-            "any deployed version keeps running; the next change of a file starts another build";
-        Err(Failure::Unsuccessful(
-            format!("the build failed: {status}"),
-            hint,
-        ))
+        return Ok(());
     }
+    Err(Failure::Unsuccessful(
+        format!("the build failed: {status}"),
+        hint,
+    ))
+}
+
+fn cannot_run(error: io::Error) -> Failure {
+    Failure::operation("running the build command", error)
 }
 
 #[cfg(test)]

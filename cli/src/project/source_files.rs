@@ -96,6 +96,10 @@ impl SourceFiles {
         }
     }
 
+    pub(super) fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.0.keys().map(PathBuf::as_path)
+    }
+
     /// When the last file was written.
     pub(crate) fn last_modified(&self) -> Option<SystemTime> {
         self.0.values().filter_map(|state| state.modified).max()
@@ -110,6 +114,14 @@ impl SourceFiles {
         let new = later.0.keys().find(|file| !self.0.contains_key(*file));
         changed.map(|(file, _)| file).or(new).map(PathBuf::as_path)
     }
+}
+
+/// Whether a path relative to the project in `dir`, or a folder above it, is
+/// [ignored](IgnoredPaths).
+pub(super) fn is_ignored(dir: &Path, path: &Path) -> bool {
+    let ignored = IgnoredPaths::read(dir);
+    let mut named = path.ancestors().filter(|path| path.file_name().is_some());
+    named.any(|path| ignored.contains(path))
 }
 
 /// What is not watched: hidden files, components, [`OUTPUT_DIRS`], and the entries of the project's

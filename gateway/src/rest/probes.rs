@@ -15,12 +15,20 @@ use crate::http::{Json, bytes};
 pub(crate) struct Health {
     /// `ok` or `ready`.
     status: &'static str,
+    /// In the response of `/readyz`, true if `oprc dev` or `oprc test-server` has started this
+    /// server; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    development: bool,
 }
 
 /// Check that the gateway responds
 #[utoipa::path(get, path = "/healthz", responses((status = 200, description = "The gateway responds.", body = Health)))]
 pub(crate) async fn health() -> Json<Health> {
-    Json(Health { status: "ok" })
+    Json(Health {
+        status: "ok",
+        development: false,
+    })
 }
 
 /// Check that the gateway can serve calls
@@ -31,7 +39,10 @@ pub(crate) async fn health() -> Json<Health> {
     responses((status = 200, description = "The gateway can serve calls.", body = Health)))]
 pub(crate) async fn ready(context: Context) -> Result<Json<Health>> {
     context.state.check_ready()?;
-    Ok(Json(Health { status: "ready" }))
+    Ok(Json(Health {
+        status: "ready",
+        development: context.state.config.made_up_users.is_some(),
+    }))
 }
 
 /// Read the metrics of this process for Prometheus

@@ -63,7 +63,7 @@ async function startServer() {
 
   const key = readFileSync(join(folder, "data/root-key"), "utf8").trim();
   const env = { ...process.env, OPRC_SERVER: `http://${address}`, OPRC_KEY: key };
-  execFileSync(oprc, ["deploy"], { cwd: project, env, stdio: "ignore" });
+  execFileSync(oprc, ["deploy", "--no-build"], { cwd: project, env, stdio: "ignore" });
   return { address, key, pid: child.pid };
 }
 

@@ -209,7 +209,9 @@ fn write_in_a_read_only_method_is_logged_with_its_field_and_remedy() {
         let project = Project::new(server.url(), &manifest);
         let input = project.path("input");
         fs::write(&input, "a.add [1]\n:quit\n").unwrap();
-        let session = project.cli(&["dev", "project"], Some(&input)).await;
+        let session = project
+            .cli(&["dev", "project", "--any-server"], Some(&input))
+            .await;
 
         for text in [session.err, server.cli(&["logs", &class]).await.out] {
             assert!(text.contains("set(n) in a read-only method"), "{text}");
@@ -227,11 +229,44 @@ fn running_server_and_prebuilt_component_are_used() {
         let project = Project::new(server.url(), &manifest);
         let input = project.path("input");
         fs::write(&input, "generation\n:quit\n").unwrap();
-        let session = project.cli(&["dev", "project"], Some(&input)).await;
+        let session = project
+            .cli(&["dev", "project", "--any-server"], Some(&input))
+            .await;
         assert!(!session.err.contains("started a server"), "{session:#?}");
         let generation = format!("\n\"{}\"\n", guests::generation(1));
         assert!(session.ok().ends_with(&generation));
         server.cli(&["rm", &class, "--purge"]).await.ok();
+    });
+}
+
+#[test]
+fn server_is_changed_only_if_oprc_dev_has_started_it() {
+    run(async {
+        let production = Server::shared(Kind::Embedded).await;
+        let class = unique("Dev");
+        let manifest = format!("[class]\nname = '{class}'\ncomponent = 'prober.bin'\n");
+        let project = Project::new(production.url(), &manifest);
+        let input = project.path("input");
+        fs::write(&input, ":quit\n").unwrap();
+        let refusal = project
+            .cli(&["dev", "project"], Some(&input))
+            .await
+            .fails(1);
+        assert!(refusal.contains("not a development server"), "{refusal}");
+        production
+            .cli(&["class", "describe", &class])
+            .await
+            .fails(1);
+
+        let manifest = "[class]\nname = 'Prober'\ncomponent = 'prober.bin'";
+        let first = Project::new(format!("http://127.0.0.1:{}", free_port()), manifest);
+        let folder = first.path("project").to_str().unwrap().to_owned();
+        let args = ["dev", &folder, "--server", &first.server].map(str::to_owned);
+        let _dev = Process::spawn("dev", &args, &first.path("log"));
+        first.runs_generation(1).await;
+        let second = ["dev", "project", "--server", &first.server];
+        let printed = project.cli(&second, Some(&input)).await.ok();
+        assert!(printed.contains(&format!("deployed {class}")), "{printed}");
     });
 }
 
@@ -248,7 +283,7 @@ fn assets_are_deployed_after_a_build_and_after_a_change_by_another_tool() {
         project.write(".gitignore", "dist");
         project.write("page", "first");
         let folder = project.path("project").to_str().unwrap().to_owned();
-        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let args = ["dev", &folder, "--server", &project.server, "--any-server"].map(str::to_owned);
         let _dev = Process::spawn("dev", &args, &project.path("log"));
         project.prints("version 1").await;
 
@@ -281,7 +316,10 @@ fn several_classes_are_built_once_and_called_from_the_prompt() {
         let project = Project::new(server.url(), &two_classes(&first, &second, "value"));
         let input = project.path("input");
         fs::write(&input, format!("a.add [1]\n{second}/a.add [5]\n:quit\n")).unwrap();
-        project.cli(&["dev", "project"], Some(&input)).await.ok();
+        project
+            .cli(&["dev", "project", "--any-server"], Some(&input))
+            .await
+            .ok();
         assert_eq!(
             fs::read_to_string(project.path("project/.builds")).unwrap(),
             "1\n"

@@ -1,6 +1,7 @@
 //! The commands of `oprc` that have no other folder, and `oprc-bench`.
 
 mod bench;
+mod deploy;
 mod dev;
 mod doctor;
 mod export;

@@ -125,7 +125,7 @@ fn new_project_tests_builds_and_deploys() {
         let url = server.url();
         let server_url = [("OPRC_SERVER", url.as_str())];
         let at = |args: &'static [&'static str]| Cli::run(args, &place, &server_url, None);
-        let deployed = at(&["deploy"]).await.ok();
+        let deployed = at(&["deploy", "--no-build"]).await.ok();
         assert!(
             deployed.contains("deployed PageHits version 1"),
             "{deployed}"

@@ -60,7 +60,7 @@ change() {
 
 # Deploys a folder of guest-examples.
 example() {
-  oprc deploy --manifest "guest-examples/$1/oprc.toml" "${@:2}"
+  oprc deploy --no-build --manifest "guest-examples/$1/oprc.toml" "${@:2}"
 }
 
 # Deploys a class whose methods do nothing.

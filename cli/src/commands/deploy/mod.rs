@@ -1,7 +1,9 @@
-//! `oprc deploy`: uploads a component as a class, or deploys all classes of a manifest as one.
+//! `oprc deploy`: builds the classes of a manifest and deploys them as one, or uploads a component
+//! as a class.
 
 mod preview;
 mod progress;
+mod public_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal as _};
@@ -11,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use oprc_gateway::documents::{DeployResult, ProjectPlan};
+use oprc_host::without_assets;
 use oprc_types::catalog::{CANARY_PERCENT_MAX, EMPTY_COMPONENT};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
@@ -23,7 +26,10 @@ use crate::arguments::input_file;
 use crate::client::{Client, Response, Upload, parse_json};
 use crate::download::{self, DownloadArgs, Reference};
 use crate::failure::{Failure, Result};
-use crate::project::{add_assets, is_development_build};
+use crate::project::{
+    StaleOutput, add_assets, build_for_deployment, is_development_build, lacks_overflow_checks,
+    stale_assets, stale_component,
+};
 use crate::terminal::output;
 
 pub(crate) const DEFAULT_MANIFEST: &str = "oprc.toml";
@@ -38,7 +44,7 @@ const UPLOAD_TIMEOUT: Duration = DEPLOY_TIMEOUT.saturating_add(Duration::from_mi
 /// `oprc deploy`.
 #[derive(Debug, Default, Args)]
 #[command(
-    after_help = "Examples:\n  oprc deploy                                # reads oprc.toml in the current directory\n  \
+    after_help = "Examples:\n  oprc deploy                                # builds and deploys the project in this directory\n  \
     oprc deploy counter.wasm --class Counter\n  oprc deploy oci://ghcr.io/acme/counter:1.2\n  \
     oprc deploy --manifest counter/oprc.toml\n  \
     oprc deploy --dry-run                      # shows what would change\n  \
@@ -61,6 +67,12 @@ pub(crate) struct DeployArgs {
     /// Without a manifest, a deployed class keeps the settings of its last one.
     #[arg(long, value_name = "FILE")]
     pub(crate) manifest: Option<PathBuf>,
+    /// Deploy the files as they are, such as those of an earlier step of a pipeline
+    ///
+    /// By default, the command runs `build` of the manifest, and refuses a component or assets that
+    /// are older than their sources.
+    #[arg(long)]
+    pub(crate) no_build: bool,
     /// Deploy even if this breaks callers of the running version
     ///
     /// That includes a method that is no longer atomic. Also compiles a component again that the
@@ -100,8 +112,38 @@ struct Deployment {
     manifest: Option<String>,
     /// The folder of the manifest.
     project: PathBuf,
+    /// The class's table in the manifest.
+    table: Manifest,
+}
+
+impl Deployment {
     /// The folder of the class's assets, relative to `project`.
-    assets: Option<String>,
+    fn assets(&self) -> Option<&str> {
+        Some(self.table.settings.assets()?.folder.as_str())
+    }
+
+    /// Whether the build command of the manifest makes the component. It does not make another
+    /// component that the command line names.
+    fn is_built_by_manifest(&self, args: &DeployArgs) -> bool {
+        let Some(given) = &args.component else {
+            return true;
+        };
+        let absolute = |path: &Path| std::path::absolute(path).ok();
+        let named = self.table.component.as_ref();
+        named.is_some_and(|named| absolute(&self.project.join(named)) == absolute(given))
+    }
+
+    /// The component or the assets, if they are older than their sources.
+    fn stale_output(&self) -> Option<StaleOutput> {
+        // The folder of the default manifest is an empty path, which cannot be listed.
+        let here = Path::new(".");
+        let dir = here.join(&self.project);
+        let component = match &self.component {
+            ComponentSource::File(file) => stale_component(&here.join(file), &dir, &self.table),
+            ComponentSource::Remote(_) | ComponentSource::Empty => None,
+        };
+        component.or_else(|| stale_assets(&dir, self.assets()?))
+    }
 }
 
 /// Where the component is.
@@ -122,28 +164,86 @@ struct LoadedDeployment {
 }
 
 pub(crate) async fn run(client: &Client, args: DeployArgs) -> Result<()> {
-    let classes = load(&args).await?;
+    let deployments = resolve_all(&args)?;
+    if !args.no_build {
+        build(&deployments, &args).await?;
+    }
+    let classes = load(deployments, &args).await?;
     let is_slow = |class: &&LoadedDeployment| is_development_build(&class.component);
     if let Some(LoadedDeployment { origin, .. }) = classes.iter().find(is_slow) {
         return Err(Failure::Usage(format!(
             "{origin} is a development build of `oprc dev`, whose calls are slow; run the build command of the project, and deploy again"
         )));
     }
+    let notes = notes(&classes, args.dry_run)?;
+    let print_notes = || {
+        for note in &notes {
+            client.note(note);
+        }
+    };
     if args.dry_run {
-        return show_plan(client, &classes, &args).await;
+        let result = show_plan(client, &classes, &args).await;
+        print_notes();
+        return result;
     }
 
     let results = deploy(client, &classes, &args).await?;
     print_results(client, &classes, &results)?;
-    let is_remote =
-        |class: &LoadedDeployment| matches!(class.deployment.component, ComponentSource::Remote(_));
-    let is_empty = |class: &LoadedDeployment| class.deployment.component == ComponentSource::Empty;
-    let is_built = !classes.iter().any(is_remote) && !classes.iter().all(is_empty);
-    if is_built && results.iter().all(|result| result.unchanged) {
-        client
-            .note("hint: after an edit, build the project before you deploy it, or use `oprc dev`");
-    }
+    print_notes();
     Ok(())
+}
+
+/// Runs the build commands. Then refuses output that is still older than its sources, because the
+/// manifest has no build command, or because that command does not write this output.
+async fn build(deployments: &[Deployment], args: &DeployArgs) -> Result<()> {
+    let built = deployments
+        .iter()
+        .filter(|it| it.is_built_by_manifest(args));
+    let tables: Vec<_> = built.map(|it| it.table.clone()).collect();
+    build_for_deployment(&Path::new(".").join(&deployments[0].project), &tables).await?;
+
+    let Some(stale) = deployments.iter().find_map(Deployment::stale_output) else {
+        return Ok(());
+    };
+    Err(Failure::Unsuccessful(
+        format!(
+            "{} is a stale build: {} has changed since",
+            stale.output.display(),
+            stale.source.display()
+        ),
+        "build it again, or let `build` in oprc.toml write it, which `oprc deploy` runs each time; \
+         --no-build deploys the old files",
+    ))
+}
+
+/// What the user must know of the files: missing overflow checks, and public assets.
+fn notes(classes: &[LoadedDeployment], is_dry_run: bool) -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    let mut checked = BTreeSet::new();
+    for LoadedDeployment {
+        deployment,
+        component,
+        origin,
+    } in classes
+    {
+        if let ComponentSource::File(path) = &deployment.component
+            && checked.insert(path)
+            && lacks_overflow_checks(path, without_assets(component))
+        {
+            notes.push(format!(
+                "warning: {origin} is built without overflow checks, so an integer that overflows wraps, and is stored\n\
+                 hint: set `overflow-checks = true` under [profile.release] in Cargo.toml; in a workspace, only the root's Cargo.toml counts"
+            ));
+        }
+        let Deployment {
+            class,
+            table,
+            project,
+            ..
+        } = deployment;
+        notes.extend(public_files::note(class, table, project, is_dry_run)?);
+    }
+    Ok(notes)
 }
 
 /// Prints what would change in each class. Then fails if the deployment would be refused.
@@ -233,10 +333,12 @@ fn print_results(
 /// For whom [`deploy_project`] works.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Results are printed. Incompatible versions are deployed too, because methods and fields
-    /// come and go while a class is developed. State and waiting workflows are given up only on a
-    /// local server.
+    /// For a development server. Results are printed. Incompatible versions are deployed too, and
+    /// state and waiting workflows are given up, because methods and fields come and go while a
+    /// class is developed.
     Development,
+    /// The same for another server, on which state and waiting workflows are not given up.
+    SharedDevelopment,
     /// Nothing is printed on standard output.
     Tests,
 }
@@ -249,16 +351,16 @@ pub(crate) async fn deploy_project(
 ) -> Result<Vec<ClassName>> {
     let mut args = DeployArgs {
         manifest: Some(dir.join(DEFAULT_MANIFEST)),
-        force: purpose == Purpose::Development,
+        force: purpose != Purpose::Tests,
         yes: true,
         ..DeployArgs::default()
     };
-    let classes = load(&args).await?;
+    let classes = load(resolve_all(&args)?, &args).await?;
     let names: Vec<_> = classes
         .iter()
         .map(|it| it.deployment.class.clone())
         .collect();
-    if purpose == Purpose::Development && client.is_local() {
+    if purpose == Purpose::Development {
         let any_field = |class| format!("{class}.{}", ClassDeployment::ANY_FIELD);
         args.lose_state = names.iter().map(any_field).collect();
         args.pause_workflows = true;
@@ -266,17 +368,17 @@ pub(crate) async fn deploy_project(
     }
 
     let results = deploy(client, &classes, &args).await?;
-    if purpose == Purpose::Development {
+    if purpose != Purpose::Tests {
         print_results(client, &classes, &results)?;
     }
     Ok(names)
 }
 
-/// Reads the manifest, the components and the assets. Classes with the same source get the same
+/// Reads the components and the assets. Classes with the same source get the same
 /// bytes, even if a tag moves meanwhile.
-async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
+async fn load(deployments: Vec<Deployment>, args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
     let mut classes: Vec<LoadedDeployment> = Vec::new();
-    for deployment in resolve_all(args)? {
+    for deployment in deployments {
         let source = &deployment.component;
         let earlier = classes
             .iter()
@@ -320,7 +422,7 @@ fn include_assets(classes: &mut [LoadedDeployment]) -> Result<()> {
         let first = &sharing[0];
         let folders = sharing
             .iter()
-            .filter_map(|class| class.deployment.assets.as_deref())
+            .filter_map(|class| class.deployment.assets())
             .collect::<BTreeSet<_>>();
         let component = add_assets(first.component.clone(), &first.deployment.project, &folders)?;
         for class in sharing {
@@ -432,14 +534,19 @@ fn resolve(
         (None, None) if manifest.needs_component() => return Err(Failure::usage(none)),
         (None, None) => ComponentSource::Empty,
     };
-    let class = args.class.clone().or(manifest.name);
+    let class = args.class.clone().or_else(|| manifest.name.clone());
     Ok(Deployment {
         class: class.map_or_else(|| component.class_name(), Ok)?,
         component,
-        file_name: manifest.component.unwrap_or_default().display().to_string(),
+        file_name: manifest
+            .component
+            .clone()
+            .unwrap_or_default()
+            .display()
+            .to_string(),
         manifest: text,
         project: folder.to_owned(),
-        assets: manifest.settings.assets().map(|it| it.folder.clone()),
+        table: manifest,
     })
 }
 

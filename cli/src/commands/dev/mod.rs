@@ -8,6 +8,7 @@
 mod class_output;
 mod prompt;
 mod prompt_line;
+mod target;
 mod watch_loop;
 
 use std::future::Future;
@@ -22,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::target::Target;
 use super::deploy::{DEFAULT_MANIFEST, needs_workers};
 use super::update_sdk::warn_if_outdated;
 use crate::client::{Client, ClientArgs};
@@ -48,10 +50,21 @@ pub(crate) struct DevArgs {
     /// Directory of the project, which contains its oprc.toml
     #[arg(value_name = "DIR", default_value = ".")]
     pub(crate) dir: PathBuf,
+    /// Deploy also to a running server that `oprc dev` has not started
+    ///
+    /// Each edit then replaces its classes, even if that breaks their callers. A version that
+    /// would lose stored values or pause workflows is refused there.
+    #[arg(long)]
+    any_server: bool,
 }
 
 /// Runs the command. The settings also apply to the server that it starts.
-pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSettings) -> Result<()> {
+pub(crate) async fn run(
+    args: &DevArgs,
+    client: ClientArgs,
+    settings: &ServerSettings,
+) -> Result<()> {
+    let dir = args.dir.as_path();
     if !dir.join(DEFAULT_MANIFEST).is_file() {
         return Err(Failure::Usage(format!(
             "{} has no {DEFAULT_MANIFEST}: create a project with `oprc new`, or name its directory with `oprc dev DIR`",
@@ -76,7 +89,10 @@ pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSetting
             tuning.gateway.made_up_users = Some(tuning.jwt);
             run_with_server(args, tuning, dir, client).await
         }
-        None => run_without_server(dir, &Client::new(&client)?).await,
+        None if args.any_server => {
+            run_without_server(dir, &Client::new(&client)?, Target::Any).await
+        }
+        None => run_without_server(dir, &Client::new(&client)?, Target::Development).await,
     }
 }
 
@@ -135,16 +151,16 @@ async fn run_with_server(
         let client = Client::new(&client)?;
         // A development server is never downgraded, so it finalises each upgrade at once.
         super::cluster::finalize(&client).await?;
-        run_session(dir, &client, Some(port)).await
+        run_session(dir, &client, Target::Own { port }).await
     });
     run_together(server, session, &stop).await
 }
 
-async fn run_without_server(dir: &Path, client: &Client) -> Result<()> {
+async fn run_without_server(dir: &Path, client: &Client, target: Target) -> Result<()> {
     let stop = CancellationToken::new();
     let session = Box::pin(async {
-        client.check_ready().await?;
-        run_session(dir, client, None).await
+        target.check(client).await?;
+        run_session(dir, client, target).await
     });
     run_together(wait_for_signal(&stop), session, &stop).await
 }
@@ -183,14 +199,12 @@ async fn run_together(
 /// Runs the file watcher, the printer of guest output and the prompt. After each attempt to deploy,
 /// the watcher notifies the other two through a channel with the names of the deployed classes.
 /// That list is empty until a deployment succeeds.
-///
-/// `own_port` is that of the server, if it runs in this process.
-async fn run_session(dir: &Path, client: &Client, own_port: Option<u16>) -> Result<()> {
+async fn run_session(dir: &Path, client: &Client, target: Target) -> Result<()> {
     let (deployed, classes) = watch::channel(Vec::new());
     // the invocation id of the last call whose failure the prompt has printed
     let reported = watch::Sender::new(None);
     tokio::select! {
-        result = Box::pin(watch_loop::run(dir, client, own_port, &deployed)) => result,
+        result = Box::pin(watch_loop::run(dir, client, target, &deployed)) => result,
         result = Box::pin(prompt::run(classes.clone(), &reported, client)) => result,
         () = Box::pin(class_output::follow(classes, reported.subscribe(), client)) => Ok(()),
     }

@@ -8,9 +8,10 @@ use oprc_types::manifest::Manifest;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::target::Target;
 use crate::client::Client;
 use crate::commands::cluster::grid;
-use crate::commands::deploy::{self, DEFAULT_MANIFEST, Purpose};
+use crate::commands::deploy::{self, DEFAULT_MANIFEST};
 use crate::failure::Result;
 use crate::project::{DevSession, SourceFiles, build_for_dev};
 use crate::terminal::message;
@@ -29,9 +30,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 pub(super) async fn run(
     dir: &Path,
     client: &Client,
-    own_port: Option<u16>,
+    target: Target,
     deployed: &watch::Sender<Vec<ClassName>>,
 ) -> Result<()> {
+    let own_port = target.own_port();
     let manifest_file = dir.join(DEFAULT_MANIFEST);
     // The server of this process chooses its mesh endpoints at its start.
     let is_closed_to_workers = own_port.is_some() && !deploy::needs_workers(dir);
@@ -74,7 +76,8 @@ pub(super) async fn run(
             if own_port.is_some() {
                 grid::create_missing(client, &classes).await?;
             }
-            deploy::deploy_project(client, dir, Purpose::Development).await
+            let purpose = target.check(client).await?;
+            deploy::deploy_project(client, dir, purpose).await
         };
         match result.await {
             Ok(names) => {

@@ -51,7 +51,9 @@ impl Deployment {
             ("OPRC_SERVER", server.as_str()),
             ("OPRC_KEY", root_key.trim()),
         ];
-        Cli::run(&["deploy"], project, &env, None).await.ok();
+        Cli::run(&["deploy", "--no-build"], project, &env, None)
+            .await
+            .ok();
         for gateway in cluster.gateways() {
             wait_for(&gateway, "/api/v1/classes/Board/http/oidc.json").await;
         }

@@ -155,7 +155,7 @@ def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServ
     assert (build.returncode, build.stderr) == (0, "")
     assert b"howdy" in component.read_bytes()
     deploy = subprocess.run(
-        [os.environ.get("OPRC_BINARY", "oprc"), "deploy", "--server", oprc.url],
+        [os.environ.get("OPRC_BINARY", "oprc"), "deploy", "--no-build", "--server", oprc.url],
         capture_output=True,
         text=True,
         check=False,

@@ -117,6 +117,12 @@ pub enum Feature {
     /// A partition stores when an object was erased, and drops the messages that were sent to the
     /// object before that time.
     ErasureTimes,
+    /// The catalog records when the last backup and the last segment of an archive were stored.
+    BackupTimes,
+    /// The catalog records whether the last change of a class was a rollback.
+    LastRollback,
+    /// Copies of objects: a write can skip the triggers, and a listing of fields counts the timers.
+    ObjectCopies,
 }
 
 impl Feature {
@@ -129,6 +135,9 @@ impl Feature {
             | Self::NestedAuthorization
             | Self::ExpiringReads
             | Self::FirstIssuer
+            | Self::BackupTimes
+            | Self::LastRollback
+            | Self::ObjectCopies
             | Self::MessageTrial
             | Self::ErasureTimes => ClusterVersion(33),
         }

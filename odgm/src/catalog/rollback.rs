@@ -49,7 +49,8 @@ pub(super) fn roll_back(
 /// change of any of them. Classes that this change has left alone or has created stay as they are.
 ///
 /// # Errors
-/// Those of [`target`], if no class can be rolled back, or one that has had an earlier version.
+/// Those of [`target`], if no class can be rolled back, or one that has had an earlier version;
+/// those of [`check_not_repeated`] if `to` is 0.
 pub(crate) fn targets(
     state: &CatalogState,
     classes: &[String],
@@ -65,6 +66,9 @@ pub(crate) fn targets(
     let mut changed = Vec::new();
     let mut refusals = Vec::new();
     for class in classes.iter().filter(|class| changed_at(class) == last) {
+        if to == 0 {
+            check_not_repeated(state, class)?;
+        }
         match target(state, class, to) {
             Ok(version) => changed.push(version.without_methods()),
             Err(problem) if is_first_version(class) => refusals.push(problem),
@@ -76,6 +80,28 @@ pub(crate) fn targets(
         Some(refusal) if changed.is_empty() => Err(refusal),
         _ => Ok(changed),
     }
+}
+
+/// Checks that the last change of a class was no rollback. After a rollback, the version before
+/// the current one is the faulty version. A second operator, or a retry after a lost response, must
+/// neither deploy that version again nor go further back than anybody has intended.
+///
+/// # Errors
+/// `conflict`.
+fn check_not_repeated(state: &CatalogState, class: &str) -> Result<(), Problem> {
+    let last = state
+        .classes
+        .get(class)
+        .and_then(|it| it.record.last_changes);
+    if !last.is_some_and(|last| last.is_rollback) {
+        return Ok(());
+    }
+    let detail = format!("class {class} is rolled back already, and has not been deployed since");
+    let hint = format!(
+        "to restore another version, name it: `oprc class rollback {class} --to VERSION`; \
+         `oprc class versions {class}` lists the versions"
+    );
+    Err(Problem::not_run(Code::Conflict, detail).hint(hint))
 }
 
 /// The version that a rollback restores: version `to`. If `to` is 0, it is the current version of a

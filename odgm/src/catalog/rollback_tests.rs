@@ -2,12 +2,14 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::catalog::{Class, Method};
+use oprc_types::catalog::{Class, Founding, Method, Node};
 use oprc_types::error::{Code, Problem};
+use oprc_types::version::Feature;
 use oprc_types::wire::Deployed;
 
 use super::classes::VERSIONS_MAX;
-use super::test_catalog::TestCatalog;
+use super::rollback::targets;
+use super::test_catalog::{TestCatalog, node};
 use crate::catalog::records::{CatalogCommand, DeployRecord, RemoveRecord, RollbackRecord};
 
 fn rollback(catalog: &mut TestCatalog, to: u64) -> Result<Deployed, Problem> {
@@ -72,6 +74,35 @@ fn rollback_deploys_an_earlier_version_as_a_new_one() {
     // The target is the current content, so nothing changes.
     let same = rollback(&mut catalog, 1).unwrap();
     assert!(same.unchanged && same.class.version == 5 && same.revision == catalog.view().revision);
+}
+
+#[test]
+fn rollback_after_a_rollback_needs_a_version_until_the_next_deployment() {
+    let founding = TestCatalog::with_nodes(1).state.founding.unwrap();
+    let founding = Founding {
+        cluster_version: Feature::LastRollback.since().0,
+        ..founding
+    };
+    let mut catalog = TestCatalog::founded(founding, 0);
+    let host = Node {
+        cluster_version: founding.cluster_version,
+        ..node(1)
+    };
+    catalog.run(&CatalogCommand::SetNode(host)).unwrap();
+    let target = |catalog: &TestCatalog, to| {
+        let targets = targets(&catalog.state, &["A".to_owned()], to);
+        targets.map(|it| it[0].version).map_err(|it| it.kind())
+    };
+
+    for digest in ["old", "good", "broken"] {
+        catalog.deploy("A", digest, None).unwrap();
+    }
+    assert_eq!(target(&catalog, 0), Ok(2));
+    rollback(&mut catalog, 2).unwrap();
+    assert_eq!(target(&catalog, 0), Err(Code::Conflict));
+    assert_eq!(target(&catalog, 1), Ok(1));
+    catalog.deploy("A", "fixed", None).unwrap();
+    assert_eq!(target(&catalog, 0), Ok(4));
 }
 
 #[test]

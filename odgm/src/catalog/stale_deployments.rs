@@ -7,6 +7,7 @@
 use oprc_types::access::TokenHash;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassId;
+use oprc_types::version::{ClusterVersion, Feature};
 use oprc_types::wire::DeploymentStart;
 
 use super::change_set::{Accepted, CommandResult};
@@ -87,6 +88,10 @@ pub(super) fn keep_order(
     } else {
         last.other_revision = index;
     }
+    last.is_rollback = matches!(change.command, Some(CatalogCommand::Rollback(_)))
+        && state
+            .founding
+            .is_some_and(|it| ClusterVersion(it.cluster_version).has(Feature::LastRollback));
     let written = accepted.writes.iter_mut().find_map(|write| match write {
         CatalogWrite::Put(CatalogItem::Class(record)) => Some(record),
         _ => None,

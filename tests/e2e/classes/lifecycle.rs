@@ -64,6 +64,9 @@ async fn rolled_back(server: Server) {
         (&back["version"], &back["class"]),
         (&json!(4), &json!(class.name))
     );
+    // a repeated rollback neither returns to version 3 nor goes on to version 1
+    let repeated = class.roll_back(None).await.problem(Code::Conflict);
+    assert!(repeated["hint"].to_string().contains("--to"), "{repeated}");
     assert_eq!(generation(&class).await, guests::generation(2));
     let described = class.http.get(class.path()).send().await.expect(200).json();
     assert_eq!(

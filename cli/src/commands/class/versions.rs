@@ -52,7 +52,8 @@ pub(crate) struct RollbackArgs {
     /// Version to restore, as `oprc class versions` lists it
     ///
     /// The default is the version before the current one. While the class has a canary, the default
-    /// is the current version, which ends the canary.
+    /// is the current version, which ends the canary. Directly after a rollback there is no
+    /// default, so a repeated command changes nothing.
     #[arg(long, value_name = "VERSION", requires = "class", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) to: Option<u64>,
     /// Roll back even if waiting workflows would pause in the earlier code

@@ -112,7 +112,8 @@ pub(crate) struct PromotionRequest {
 /// Undo the last deployment of a project, or deploy an earlier version of a class again
 ///
 /// The classes that were changed last get their previous versions at the same moment, or lose their
-/// canaries. Classes that this change has left alone or has created stay as they are.
+/// canaries. Classes that this change has left alone or has created stay as they are. If that
+/// change was a rollback, the request fails with `conflict` unless it has `to`.
 #[utoipa::path(post, path = "/api/v1/deployments/rollback", operation_id = "rollBackProject", request_body = RollbackRequest,
     responses((status = 200, description = "Nothing changed.", body = ProjectResult),
         (status = 201, description = "The versions were deployed, with new numbers.", body = ProjectResult)))]

@@ -87,4 +87,7 @@ pub(crate) struct LastChanges {
     /// The revision of the last rollback, promotion or removal.
     #[prost(uint64, tag = "3")]
     pub(crate) other_revision: u64,
+    /// The last of all these changes was a rollback. Needs `Feature::LastRollback`.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_rollback: bool,
 }

@@ -46,6 +46,24 @@ groups:
           summary: "{{ $value }} partitions have one copy, and lose their data with the disk of its host"
           description: "Run at least three hosts, and give each grid at least three replicas."
 
+      # For one backup a day. It also fires if the cluster has never had a backup.
+      - alert: OprcBackupOld
+        expr: time() - max by (job) (oprc_mesh_last_backup_timestamp_seconds{kind="backup"}) > 26 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No backup was stored in the last 26 hours"
+          description: "Run `oprc backup create`, and check the job that should run it each day."
+
+      # A running archiver reports every five minutes. The alert ends after a week, because an
+      # archive is optional.
+      - alert: OprcArchiveStopped
+        expr: time() - max by (job) (oprc_mesh_last_backup_timestamp_seconds{kind="archive"}) > 15 * 60 < 7 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "No changes were archived for {{ $value | humanizeDuration }}"
+          description: "Later changes cannot be restored. Check the output of `oprc backup archive --follow`."
+
       # The other conditions have alerts of their own, or end by themselves.
       - alert: OprcHostUnhealthy
         expr: max by (instance, condition) (oprc_odgm_unhealthy{condition!~"storage-failed|disk-full|group-halted|stopping|compiling"}) > 0

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::mesh::Mesh;
 use oprc_telemetry::metrics::{Encoder, MetricSource};
-use oprc_types::catalog::Redundancy;
+use oprc_types::catalog::{BackupTimes, Redundancy};
 
 impl MetricSource for Mesh {
     fn encode(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
@@ -17,6 +17,7 @@ impl MetricSource for Mesh {
             hosts.len(),
         )?;
         encode_redundancy(directory.redundancy(), encoder)?;
+        encode_backups(directory.last_known_catalog().backup_times(), encoder)?;
         encoder.gauge(
             "oprc_mesh_catalog_revision",
             "Catalog revision that this process knows.",
@@ -48,6 +49,15 @@ impl MetricSource for Mesh {
             load.queues.retransmitted,
         )
     }
+}
+
+fn encode_backups(times: BackupTimes, encoder: &mut Encoder<'_>) -> fmt::Result {
+    let kinds = [("backup", times.backup_ms), ("archive", times.archive_ms)];
+    encoder.gauges(
+        "oprc_mesh_last_backup_timestamp_seconds",
+        "Unix time of the last stored backup or segment of the archive; 0 for never.",
+        kinds.map(|(kind, ms)| ([("kind", kind)], ms / 1_000)),
+    )
 }
 
 /// Gateways report this too, so the alerts also fire if no host is left to report it.

@@ -47,7 +47,8 @@ pub(super) async fn list_fields(
         let object = object.clone();
         async move {
             let found =
-                fields::fetch_page(&cursor.context, &cursor.class, &object, &cursor.page).await?;
+                fields::fetch_page(&cursor.context, &cursor.class, &object, &cursor.page, false)
+                    .await?;
             let last = found.items.last().filter(|_| found.more);
             let next = last.map(|last| cursor.after(&last.key));
             let response = pb::ListFieldsResponse {

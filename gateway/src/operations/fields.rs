@@ -3,6 +3,7 @@
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
 use oprc_types::limits::FIELD_KEY_BYTES_MAX;
+use oprc_types::version::Feature;
 use oprc_types::wire::{Consistency, FieldPage, FieldRead, ListFields, ReadField};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -33,6 +34,10 @@ pub struct FieldListing {
     /// When the object expires unless it is written before; absent for never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object_expires_at_ms: Option<u64>,
+    /// The number of timers and delayed messages that the object's methods have set. Only the last
+    /// page of a listing with `exact` has it, from cluster version 33 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timers: Option<u64>,
 }
 
 impl FieldListing {
@@ -54,6 +59,7 @@ impl FieldListing {
             items,
             next,
             object_expires_at_ms: page.object_expires_at_ms,
+            timers: page.timers,
         })
     }
 }
@@ -79,12 +85,14 @@ pub(crate) async fn fetch(
     context.call(target, Idempotency::Safe, operation).await
 }
 
-/// Reads a page of fields from the cluster.
+/// Reads a page of fields from the cluster. With `counts_timers`, the last page also has the number
+/// of the object's timers, if the active cluster version has that feature.
 pub(crate) async fn fetch_page(
     context: &Context,
     class: &ClassName,
     object: &ObjectId,
     page: &Page,
+    counts_timers: bool,
 ) -> Result<FieldPage> {
     if page.prefix.len() > FIELD_KEY_BYTES_MAX || page.prefix.chars().any(char::is_control) {
         return Err(
@@ -95,7 +103,14 @@ pub(crate) async fn fetch_page(
     }
     page.check_after(FIELD_KEY_BYTES_MAX)?;
     let consistency = context.state.consistency(page.consistency);
+    let counts_timers = counts_timers
+        && context
+            .load_catalog()
+            .await?
+            .version()
+            .has(Feature::ObjectCopies);
     let operation = |revision| ListFields {
+        counts_timers,
         class: class.to_string(),
         object: object.to_string(),
         prefix: page.prefix.clone(),

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_types::access::Action;
 use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
 use oprc_types::limits::KIB;
+use oprc_types::version::Feature;
 use oprc_types::wire::{
     AwaitedWorkflow, Consistency, FieldWrite, Object, ObjectAddress, Precondition, WriteMode,
     WriteObject, Written,
@@ -16,6 +18,7 @@ use utoipa::ToSchema;
 
 use super::object_json::{WriteKind, read_object};
 use crate::audit::record_write;
+use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::IdempotencyKey;
@@ -55,6 +58,7 @@ pub(crate) struct ObjectWrite {
     pub(crate) precondition: Option<Precondition>,
     /// The values are not checked against the declared state.
     force: bool,
+    skips_triggers: bool,
     /// What the audit log records in place of this write.
     batch: Option<String>,
 }
@@ -69,6 +73,7 @@ impl ObjectWrite {
             object_expires_at_ms: None,
             precondition: None,
             force: false,
+            skips_triggers: false,
             batch: None,
         }
     }
@@ -122,6 +127,14 @@ impl ObjectWrite {
         Self { force, ..self }
     }
 
+    /// The same write, which with `skips_triggers` fires no triggers.
+    pub(crate) fn skipping_triggers(self, skips_triggers: bool) -> Self {
+        Self {
+            skips_triggers,
+            ..self
+        }
+    }
+
     /// The same write as a part of the batch with this name.
     ///
     /// # Errors
@@ -150,7 +163,7 @@ fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
 /// Writes an object. Writes with the same `id` take effect once.
 ///
 /// # Errors
-/// Those of [`record_write`] and [`Context::call`].
+/// Those of [`check_skipping_triggers`], [`record_write`] and [`Context::call`].
 pub(crate) async fn apply_write(
     context: &Context,
     class: &ClassName,
@@ -158,6 +171,9 @@ pub(crate) async fn apply_write(
     write: ObjectWrite,
     id: &IdempotencyKey,
 ) -> Result<Written> {
+    if write.skips_triggers {
+        Box::pin(check_skipping_triggers(context, class)).await?;
+    }
     let request = WriteObject {
         class: class.to_string(),
         object: object.to_string(),
@@ -167,6 +183,7 @@ pub(crate) async fn apply_write(
         expires_at_ms: write.expires_at_ms,
         object_expires_at_ms: write.object_expires_at_ms,
         force: write.force,
+        skips_triggers: write.skips_triggers,
         revision: 0,
         invocation: id.invocation.clone(),
         keyed: id.from_client,
@@ -184,6 +201,19 @@ pub(crate) async fn apply_write(
         .call(target, Idempotency::Idempotent, operation)
         .await
         .map_err(|error| error.invocation(&id.invocation))
+}
+
+/// Checks that the caller may write without the triggers of `class`. Triggers can enforce rules,
+/// such as an audit trail, so only a caller who could remove them by a deployment may skip them.
+///
+/// # Errors
+/// `denied`; `conflict` if the active cluster version lacks the feature.
+async fn check_skipping_triggers(context: &Context, class: &ClassName) -> Result<()> {
+    context
+        .caller
+        .check(Permission::InClass(Action::Deploy, class))?;
+    let active = context.load_catalog().await?.version();
+    Ok(active.require(Feature::ObjectCopies, "a write without triggers")?)
 }
 
 /// A deletion that takes effect when the object's workflows have ended.

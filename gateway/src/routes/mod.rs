@@ -15,7 +15,9 @@ use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
 use crate::admin::classes::{activity, catalog, config, statistics, suspension};
-use crate::admin::cluster::{archive, backup, finalize, grids, hosts, resize, status, verify};
+use crate::admin::cluster::{
+    archive, backup, backup_times, finalize, grids, hosts, resize, status, verify,
+};
 use crate::admin::deploy::{self, project};
 use crate::admin::work::handlers as work;
 use crate::admin::{api_keys, audit_log};
@@ -204,6 +206,7 @@ fn cluster(table: Table) -> Table {
         .route("finalize", Admin, routes!(finalize::finalize))
         .route("create backup of", Admin, routes!(backup::create))
         .route("read backup of", Admin, routes!(backup::read))
+        .route("record backup of", Admin, routes!(backup_times::record))
         .route("mark groups of", Admin, routes!(archive::restore_point))
         .route("read log entries of", Admin, routes!(archive::read))
         .route("pin log entries of", Admin, routes!(archive::pin))

@@ -90,7 +90,7 @@ impl AdmittedQuery<'_> {
             ..self.options.page.page(ListingKind::Field)?
         };
 
-        let page = fields::fetch_page(self.context, self.class, object, &wanted).await?;
+        let page = fields::fetch_page(self.context, self.class, object, &wanted, false).await?;
         let text = reply::to_json(&FieldListing::new(&page, FieldValue::new)?)?;
         reply::read(text.into(), JSON, page.tag, page.stale_ms)
     }

@@ -269,7 +269,13 @@ pub(crate) fn write_set_of_write(
         checks.check(builder.class, &change.writes)?;
     }
     let expirations = expirations(write, snapshot, &mut change)?;
-    let mut write_set = builder.of_write(change, expirations)?;
+    let mut write_set = if write.skips_triggers {
+        let mut class = builder.class.without_methods();
+        class.settings.triggers.clear();
+        WriteSetBuilder::new(&class, snapshot, source).of_write(change, expirations)?
+    } else {
+        builder.of_write(change, expirations)?
+    };
     write_set.erases = erases;
     if let Some(at_ms) = write.object_expires_at_ms {
         let timer = requested_timer(snapshot, at_ms)?;

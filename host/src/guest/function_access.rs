@@ -144,6 +144,7 @@ impl ObjectAccess for FunctionAccess {
                 consistency: Consistency::Linearizable as i32,
                 revision: revision(&client, &class, class_id)?,
                 class_id,
+                counts_timers: false,
             };
             let target = ReadTarget::Object(class, object);
             match client.remote_read(target, list, until).await {

@@ -215,7 +215,15 @@ pub(crate) async fn list_fields(
         bytes: PAGE_BYTES_MAX,
     };
     let (items, more) = snapshot.fields(range)?;
+    let count_timers = || {
+        snapshot
+            .reader
+            .guest_timers(snapshot.class, &snapshot.object)
+    };
     Ok(FieldPage {
+        timers: (list.counts_timers && !more)
+            .then(count_timers)
+            .transpose()?,
         tag: snapshot.head.tag,
         expires_at_ms: snapshot.field_times(&items)?,
         object_expires_at_ms: snapshot.object_time()?,

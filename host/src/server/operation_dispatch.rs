@@ -8,6 +8,7 @@ use oprc_mesh::{Mesh, OperationHandler};
 use oprc_odgm::Odgm;
 use oprc_types::access::{ChangeKey, KeyChange};
 use oprc_types::audit::describe;
+use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, NodeId};
@@ -140,6 +141,10 @@ impl Server {
             Op::RecordOperation(operation) => {
                 odgm.catalog().record_operation(&operation).await?;
                 answer_to(&operation)(Empty {})
+            }
+            Op::RecordBackup(stored) => {
+                odgm.catalog().record_backup(stored, now_ms()).await?;
+                answer_to(&stored)(Empty {})
             }
             Op::ReadAuditLog(read) => answer_to(&read)(odgm.catalog().read_audit_log(&read).await?),
             Op::ListVersions(read) => {
@@ -360,7 +365,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ChangeWork(change) => ("change work of", change.filter.class.clone()),
         Op::SetHost(set) => ("change host", NodeId(set.node).to_string()),
         Op::VerifyReplicas(_) => ("verify", "the replicas".to_owned()),
-        Op::Backup(_) => ("back up", "the cluster".to_owned()),
+        Op::Backup(_) | Op::RecordBackup(_) => ("back up", "the cluster".to_owned()),
         Op::Audited(request) => request
             .op
             .as_ref()

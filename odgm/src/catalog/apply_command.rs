@@ -10,8 +10,8 @@ use super::class_quota::make_space;
 use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
-    api_keys, canary, class_config, class_suspension, classes, cluster_version, first_issuer,
-    grids, lost_hosts, nodes, partitions, rollback, standby_indexes,
+    api_keys, backup_times, canary, class_config, class_suspension, classes, cluster_version,
+    first_issuer, grids, lost_hosts, nodes, partitions, rollback, standby_indexes,
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
@@ -64,6 +64,7 @@ pub(super) fn apply_command(
             cluster_version::finalize(state, *version, at_ms, index)
         }
         CatalogCommand::RecordIssuer(record) => first_issuer::record(state, record, index),
+        CatalogCommand::RecordBackup(times) => backup_times::record(state, *times, index),
         CatalogCommand::RecordOperation(_) => unchanged(state),
     }
 }

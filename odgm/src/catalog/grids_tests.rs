@@ -27,6 +27,7 @@ fn two_tenants() -> TestCatalog {
         cluster_version: 0,
         timeless_keys_since_ms: 0,
         first_issuer: None,
+        backups: None,
     };
     let mut catalog = TestCatalog::founded(founding, 0);
     for (tenant, hosts) in [("a", 1..=3), ("b", 4..=6)] {

@@ -109,6 +109,7 @@ mod tests {
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
                 first_issuer: None,
+                backups: None,
             },
             0,
         );

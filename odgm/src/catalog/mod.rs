@@ -9,6 +9,7 @@ mod api_keys;
 mod apply_command;
 mod audit;
 pub(crate) mod audit_log;
+mod backup_times;
 mod caller_reach;
 mod canary;
 #[cfg(test)]

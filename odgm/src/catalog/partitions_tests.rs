@@ -24,6 +24,7 @@ const THREE: Founding = Founding {
     cluster_version: 0,
     timeless_keys_since_ms: 0,
     first_issuer: None,
+    backups: None,
 };
 
 type CommandReply = Result<CatalogReply, Problem>;

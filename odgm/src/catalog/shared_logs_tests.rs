@@ -24,6 +24,7 @@ fn founded() -> TestCatalog {
         cluster_version: 0,
         timeless_keys_since_ms: 0,
         first_issuer: None,
+        backups: None,
     };
     TestCatalog::founded(founding, 3)
 }

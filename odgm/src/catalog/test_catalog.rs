@@ -94,6 +94,7 @@ impl TestCatalog {
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
                 first_issuer: None,
+                backups: None,
             },
             nodes,
         )

@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::access::ChangeKey;
-use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Index, Node, NodeState};
+use oprc_types::catalog::{
+    BackupTimes, CatalogView, Class, ConfigEntry, Founding, Index, Node, NodeState,
+};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
 use oprc_types::version::ClusterVersion;
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, Deployed,
-    DeploymentStart, Empty, PruneVersions, ReadAuditLog, RecordIssuer, SplitGroup,
+    DeploymentStart, Empty, PruneVersions, ReadAuditLog, RecordBackup, RecordIssuer, SplitGroup,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -435,6 +437,21 @@ impl Catalog {
         self.request(CatalogCommand::RecordOperation(Empty {}), operation)
             .await
             .map(drop)
+    }
+
+    /// Records that a backup, or a segment of the archive, was stored at `at_ms`.
+    ///
+    /// # Errors
+    /// `conflict` if the active cluster version lacks the feature; `not-leader`, `no-quorum` or
+    /// `unavailable`.
+    pub async fn record_backup(&self, stored: RecordBackup, at_ms: u64) -> Result<(), Problem> {
+        let mut times = BackupTimes::default();
+        if stored.is_archive {
+            times.archive_ms = at_ms;
+        } else {
+            times.backup_ms = at_ms;
+        }
+        self.run(CatalogCommand::RecordBackup(times)).await
     }
 
     /// Reads one page of the audit log, with all records that were acknowledged before the call.

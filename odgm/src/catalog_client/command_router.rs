@@ -298,6 +298,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::PrepareIndexes(_)
         | CatalogCommand::Finalize(_)
         | CatalogCommand::RecordIssuer(_)
+        | CatalogCommand::RecordBackup(_)
         // Rather two records than none.
         | CatalogCommand::RecordOperation(_) => true,
         // The second attempt to revoke a key would fail with `not-found`.

@@ -12,9 +12,11 @@ use prost::Message as _;
 
 use crate::catalog::records::{CatalogItem, CatalogRecord};
 use crate::error::OdgmError;
+use crate::messaging::keys::{PARKED_TIMER, TIMER};
 use crate::objects::field_times::parse_time_record;
 use crate::raft::{BackupPiece, Pair, split_key};
-use crate::records::{ObjectRecord, SIZE_PREFIX};
+use crate::records::{ObjectRecord, SIZE_PREFIX, TimerRecord};
+use crate::storage::key_layout::OWN_RECORDS;
 use crate::storage::state_key::StateKey;
 
 /// Reads the objects of one class from the pieces of a group's state.
@@ -23,6 +25,9 @@ pub struct BackupObjects {
     /// `None` for all objects of the class.
     only: Option<ObjectId>,
     current: Option<OpenPart>,
+    /// The number of timers, for the objects that have not been read yet. The timers of a partition
+    /// come before its objects.
+    timers: BTreeMap<String, u64>,
 }
 
 /// Fields of an object. An object that clients can read as a whole has one part.
@@ -41,6 +46,8 @@ pub struct ObjectPart {
     pub fields: Vec<Field>,
     /// When those of `fields` expire that have a time, in milliseconds since the Unix epoch.
     pub expires_at_ms: BTreeMap<String, u64>,
+    /// In the first part, the number of timers and delayed messages that methods have set.
+    pub timers: u64,
 }
 
 /// The part whose fields are being read.
@@ -84,6 +91,7 @@ impl BackupObjects {
             class,
             only,
             current: None,
+            timers: BTreeMap::new(),
         }
     }
 
@@ -95,6 +103,10 @@ impl BackupObjects {
         let mut complete = Vec::new();
         for Pair { key, value } in records(piece)? {
             let (_, key) = split_key(&key);
+            if is_timer(key) {
+                self.count_timer(value)?;
+                continue;
+            }
             match StateKey::parse_record(key) {
                 Some(StateKey::Head { class, object }) if class == self.class => {
                     complete.extend(self.begin_object(&object, &value)?);
@@ -124,6 +136,17 @@ impl BackupObjects {
         self.current.map(|current| current.part)
     }
 
+    fn count_timer(&mut self, stored: Bytes) -> Result<(), OdgmError> {
+        let TimerRecord { outgoing, class } = TimerRecord::decode(stored)
+            .map_err(|error| OdgmError::corrupt("a timer in the backup", error))?;
+        // The names of the platform's timers begin with a zero byte.
+        let is_of_guest = outgoing.key.is_none_or(|name| !name.starts_with('\0'));
+        if class == self.class && is_of_guest {
+            *self.timers.entry(outgoing.message.from_object).or_default() += 1;
+        }
+        Ok(())
+    }
+
     /// Returns the last part of the object before.
     fn begin_object(
         &mut self,
@@ -140,6 +163,7 @@ impl BackupObjects {
             let object = ObjectId::parse(object)
                 .map_err(|error| OdgmError::corrupt("an object's id in the backup", error))?;
             let part = ObjectPart {
+                timers: self.timers.remove(object.as_str()).unwrap_or(0),
                 object,
                 version: record.head.tag.version,
                 state_version: 1,
@@ -183,6 +207,7 @@ impl OpenPart {
         let full = (is_full && count > 0).then(|| {
             self.bytes = 0;
             let next = ObjectPart {
+                timers: 0,
                 object: self.part.object.clone(),
                 version: self.part.version,
                 state_version: self.part.state_version,
@@ -199,6 +224,12 @@ impl OpenPart {
         self.part.fields.push(field);
         full
     }
+}
+
+/// Whether a key without its key space is that of a timer.
+fn is_timer(key: &[u8]) -> bool {
+    let own = key.strip_prefix(&OWN_RECORDS.0.to_be_bytes());
+    own.is_some_and(|key| key.starts_with(TIMER.0) || key.starts_with(PARKED_TIMER.0))
 }
 
 fn records(piece: Bytes) -> Result<Vec<Pair>, OdgmError> {

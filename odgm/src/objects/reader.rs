@@ -230,6 +230,29 @@ impl Reader {
         Ok(totals.unwrap_or_default())
     }
 
+    /// The number of timers and delayed messages that the methods of the object have set.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn guest_timers(&self, class: ClassId, object: &ObjectId) -> Result<u64, OdgmError> {
+        let total = self.timer_totals(class, object.as_str())?.timers;
+        if total == 0 {
+            return Ok(0);
+        }
+        let count = |prefix: &str| {
+            let prefix = message_keys::timer_name(class, object.as_str(), prefix);
+            let names = self
+                .scan_source()
+                .prefix(self.space().message_record(&prefix));
+            names
+                .keys()
+                .try_fold(0, |count: u64, key| key.map(|_| count + 1))
+        };
+        // The names of the platform's timers begin with a zero byte. The total includes these
+        // timers, except for the connections.
+        Ok((total + count(CONNECTION_PREFIX)?).saturating_sub(count("\0")?))
+    }
+
     /// A connection of the object, open or closed.
     ///
     /// # Errors

@@ -117,6 +117,11 @@ async fn cluster_management(own_log: &Class) -> Vec<Reply> {
     vec![
         http.get("/api/v1/cluster").send().await.expect(200),
         http.post("/api/v1/cluster/verify").send().await.expect(202),
+        http.post("/api/v1/cluster/backup-times")
+            .json(&json!({ "is_archive": false }))
+            .send()
+            .await
+            .expect(204),
         http.post("/api/v1/cluster/finalize")
             .send()
             .await

@@ -18,10 +18,11 @@ use oprc_types::id::{Digest, GroupId};
 use reqwest::Method;
 use serde_json::json;
 use tokio::sync::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::create::{BegunBackup, PIECE_END, download_component, manifest_of};
+use super::report::{Stored, report};
 use crate::arguments::duration;
 use crate::arguments::past_time::PastTime;
 use crate::backup_store::{BackupStore, GroupState, Manifest, Segment, SegmentName, TRANSFERS_MAX};
@@ -39,6 +40,9 @@ const FAILED_ROUNDS_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often the pin is set again during a backup or a round. It ends after ten minutes.
 const PIN_INTERVAL: Duration = Duration::from_mins(1);
+/// The shortest time between two reports to the cluster. Each report changes the catalog, which
+/// all processes then read.
+const REPORT_INTERVAL: Duration = Duration::from_mins(5);
 /// The longest pause between backups that end in a gap.
 const BACKUP_PAUSE_MAX: Duration = Duration::from_hours(1);
 
@@ -81,6 +85,8 @@ struct Archiver {
     components: Mutex<BTreeSet<String>>,
     /// The new backups that ended in a gap since the last segment.
     backups_with_gap: u32,
+    /// When the cluster has last recorded a segment of this archiver.
+    reported_at: Option<Instant>,
 }
 
 pub(super) async fn run(client: &Client, args: ArchiveArgs) -> Result<()> {
@@ -92,6 +98,7 @@ pub(super) async fn run(client: &Client, args: ArchiveArgs) -> Result<()> {
         interval: args.interval,
         components: Mutex::default(),
         backups_with_gap: 0,
+        reported_at: None,
     };
     let mut failed_rounds = 0;
     let first = loop {
@@ -196,6 +203,7 @@ impl Archiver {
             match self.while_pinned(&start.groups, segment).await {
                 Ok(restore_point) => {
                     let time = PastTime(restore_point.created_at_ms);
+                    self.report_if_due(&restore_point).await;
                     self.starts = vec![restore_point];
                     self.backups_with_gap = 0;
                     return Ok(time);
@@ -210,6 +218,15 @@ impl Archiver {
                     return Err(failure);
                 }
             }
+        }
+    }
+
+    async fn report_if_due(&mut self, restore_point: &Manifest) {
+        let is_due = self
+            .reported_at
+            .is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
+        if is_due && report(&self.client, Stored::ArchiveSegment, restore_point).await {
+            self.reported_at = Some(Instant::now());
         }
     }
 

@@ -61,6 +61,7 @@ async fn start_gateway() -> Client {
             "/api/v1/cluster/archive",
             post(restore_point).put(async || ()),
         )
+        .route("/api/v1/cluster/backup-times", post(async || ()))
         .with_state(Gateway {
             state_read: CancellationToken::new(),
             restore_points: Arc::new(Semaphore::new(0)),

@@ -12,6 +12,7 @@ use oprc_types::clock::now_ms;
 use oprc_types::id::Digest;
 use tokio::task::JoinSet;
 
+use super::report::{Stored, report};
 use crate::arguments::past_time::PastTime;
 use crate::backup_store::{
     BackupStore, BackupWriter, GroupState, Manifest, Origin, Piece, TRANSFERS_MAX,
@@ -98,6 +99,7 @@ impl BegunBackup {
         let time = PastTime(manifest.created_at_ms);
         let name = time.to_string().replace([':', '.'], "-");
         self.writer.finish(&name, &manifest).await?;
+        report(client, Stored::Backup, &manifest).await;
         let size = HumanBytes(manifest.bytes());
         output::line(&format!("created backup {name} with {size}"))
     }

@@ -5,6 +5,7 @@
 mod archive;
 mod create;
 pub(crate) mod point_in_time;
+mod report;
 mod restore_objects;
 pub(crate) mod stored_objects;
 
@@ -52,12 +53,14 @@ pub(crate) enum BackupCommand {
     Verify(InLocation),
     /// Create a new cluster from a backup; this needs no server
     ///
-    /// Start the host with the new data directory afterwards. Other hosts can join it.
+    /// Without --backup and --at, it restores the latest time that the backups and their archive
+    /// have. Start the host with the new data directory afterwards. Other hosts can join it.
     Restore(RestoreArgs),
     /// Write objects of a backup into the running cluster
     ///
     /// Only their fields are restored. The class must be deployed. Objects that exist are not
-    /// changed, unless --overwrite is set.
+    /// changed, unless --overwrite is set. If the archive continues after the newest backup, the
+    /// command needs --at or --backup.
     RestoreObjects(Remote<RestoreObjectsArgs>),
     /// Give an object, or all objects of a class, the fields that they had at an earlier time
     ///
@@ -130,7 +133,7 @@ async fn verify(args: &InLocation) -> Result<()> {
 
 async fn restore(args: RestoreArgs) -> Result<()> {
     let RestoreArgs { source, data_dir } = args;
-    let selected = SelectedBackup::open(&source.location, source.backup, source.at).await?;
+    let selected = SelectedBackup::latest_by_default(source).await?;
     let title = &selected.title;
     let manifest = &selected.manifest;
     let operation = format!("restoring {title} into {}", data_dir.display());

@@ -28,13 +28,18 @@ use crate::terminal::output::{self, counted};
 pub(crate) struct BackupChoice {
     /// Location of the backups, as for `oprc backup create`
     pub(super) location: PathBuf,
-    /// Name of the backup, as `oprc backup ls` shows it [default: the newest]
+    /// Name of the backup, as `oprc backup ls` shows it, or `latest`
+    ///
+    /// Without --at, the changes in the archive after this backup are left out.
     #[arg(long, value_name = "NAME")]
     pub(super) backup: Option<String>,
     /// Restore the state of this time from the archive, such as 2026-12-01T14:05:00Z or '10m ago'
     #[arg(long, value_name = "TIME")]
     pub(super) at: Option<PastTime>,
 }
+
+/// As the name of a backup, this selects the newest one.
+const LATEST: &str = "latest";
 
 /// A restore point that is older at the requested time is restored only if no group has changed
 /// until the next restore point.
@@ -61,9 +66,55 @@ pub(crate) struct SelectedBackup {
 }
 
 impl SelectedBackup {
+    /// Selects what the flags name, and without flags the latest state that can be restored.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub(super) async fn latest_by_default(choice: BackupChoice) -> Result<Self> {
+        if choice.backup.is_some() || choice.at.is_some() {
+            return Self::open(&choice.location, choice.backup, choice.at).await;
+        }
+        let newest = Self::open(&choice.location, None, None).await?;
+        let archived = async {
+            let Some(time) = newest.end_of_archive().await? else {
+                return Ok(None);
+            };
+            Self::open(&choice.location, None, Some(time))
+                .await
+                .map(Some)
+        };
+        let archived = Box::pin(archived).await.inspect_err(|_: &Failure| {
+            message::print(
+                "note: the archive cannot be applied; --at selects an earlier time, and \
+                 `--backup latest` restores the newest backup without the archive",
+            );
+        })?;
+        Ok(archived.unwrap_or(newest))
+    }
+
+    /// Selects what the flags name, and without flags the newest backup unless the archive has
+    /// later changes. For single objects, no default is right then: the backup has old values, and
+    /// the end of the archive already has the deletion or the damage that a restore is to undo.
+    ///
+    /// # Errors
+    /// The archive continues after the newest backup, and the flags choose nothing; those of
+    /// [`Self::open`].
+    pub(super) async fn unambiguous(choice: BackupChoice) -> Result<Self> {
+        let is_chosen = choice.backup.is_some() || choice.at.is_some();
+        let selected = Self::open(&choice.location, choice.backup, choice.at).await?;
+        if !is_chosen && let Some(time) = selected.end_of_archive().await? {
+            return Err(Failure::Usage(format!(
+                "the archive continues after {}, up to {time}; choose the last time at which the \
+                 objects were intact with --at TIME, or the backup with `--backup latest`",
+                selected.title
+            )));
+        }
+        Ok(selected)
+    }
+
     /// Without a time, selects the backup with this name, or the newest. With a time, makes a
     /// backup of the last restore point up to it; the name then restricts which backup is
-    /// continued. Prints a note if no time is named and the archive has later changes.
+    /// continued.
     ///
     /// # Errors
     /// The time cannot be restored; a file is missing or damaged.
@@ -73,10 +124,9 @@ impl SelectedBackup {
         time: Option<PastTime>,
     ) -> Result<Self> {
         let store = BackupStore::open(location)?;
+        let name = name.filter(|name| name != LATEST);
         let Some(time) = time else {
-            let selected = Self::stored(store, name.clone()).await?;
-            selected.note_later_changes(name.as_deref()).await;
-            return Ok(selected);
+            return Self::stored(store, name).await;
         };
         let timeline = timeline_from(&store, name.as_deref()).await?;
         let Some(plan) = timeline.plan(time.0) else {
@@ -104,25 +154,11 @@ impl SelectedBackup {
         })
     }
 
-    /// Names the newest archived time if it is after this backup. An unreadable archive must not
-    /// prevent a restore of the backup.
-    async fn note_later_changes(&self, name: Option<&str>) {
-        let newest = match timeline_from(&self.store, name).await {
-            Ok(timeline) => timeline.ranges().pop(),
-            Err(failure) => {
-                let reason = failure.with_sources();
-                return message::print(&format!("warning: the archive is not checked: {reason}"));
-            }
-        };
-        if let Some(newest) = newest
-            && newest.last_ms > self.manifest.origin.time_ms
-        {
-            let time = PastTime(newest.last_ms);
-            message::print(&format!(
-                "note: the archive continues after {}, up to {time}; to restore these changes too, add --at {time}",
-                self.title
-            ));
-        }
+    /// The latest time that the location can restore, if that time is after this backup.
+    async fn end_of_archive(&self) -> Result<Option<PastTime>> {
+        let newest = self.store.timeline().await?.ranges().pop();
+        let later = newest.filter(|range| range.last_ms > self.manifest.origin.time_ms);
+        Ok(later.map(|range| PastTime(range.last_ms)))
     }
 
     /// Applies segments, which end with `last`, to this backup.

@@ -36,9 +36,8 @@ pub(crate) struct RestoreObjectsArgs {
     /// Replace objects that exist by those of the backup
     #[arg(long)]
     pub(crate) overwrite: bool,
-    /// Write values that do not fit the state that the class declares now
-    #[arg(long)]
-    force: bool,
+    #[command(flatten)]
+    writes: WriteOptions,
 }
 
 /// `oprc backup rewind`.
@@ -53,9 +52,19 @@ pub(crate) struct RewindArgs {
     /// Location of the backups and their archive
     #[arg(long, value_name = "LOCATION")]
     backups: PathBuf,
+    #[command(flatten)]
+    writes: WriteOptions,
+}
+
+/// The flags that both commands have.
+#[derive(Debug, Args)]
+struct WriteOptions {
     /// Write values that do not fit the state that the class declares now
     #[arg(long)]
     force: bool,
+    /// Fire the triggers of the class for the restored fields, which repeats their effects
+    #[arg(long)]
+    fire_triggers: bool,
 }
 
 /// Writes objects of one class.
@@ -90,6 +99,8 @@ struct Counts {
     /// They existed, and were not changed.
     existing: u64,
     failed: u64,
+    /// The timers that the restored objects have in the backup, and that are not restored.
+    left_out_timers: u64,
 }
 
 impl Counts {
@@ -104,34 +115,42 @@ impl Counts {
 }
 
 pub(super) async fn run(client: &Client, args: RestoreObjectsArgs) -> Result<()> {
-    let source = args.source;
-    let selected = SelectedBackup::open(&source.location, source.backup, source.at).await?;
+    let selected = SelectedBackup::unambiguous(args.source).await?;
     let title = format!("restore of {} from {}", args.address, selected.title);
-    let batch = Batch::new(&title, args.force);
-    restore(client, &selected, &args.address, args.overwrite, batch).await
+    let (address, writes) = (&args.address, &args.writes);
+    restore(client, &selected, address, args.overwrite, &title, writes).await
 }
 
 pub(super) async fn rewind(client: &Client, args: RewindArgs) -> Result<()> {
     let selected = SelectedBackup::open(&args.backups, None, Some(args.to)).await?;
     let title = format!("rewind of {} to {}", args.address, selected.title);
-    let batch = Batch::new(&title, args.force);
-    restore(client, &selected, &args.address, true, batch).await
+    restore(client, &selected, &args.address, true, &title, &args.writes).await
 }
 
+/// `title` names the command in the audit log.
 async fn restore(
     client: &Client,
     from: &SelectedBackup,
     address: &Address,
     overwrite: bool,
-    batch: Batch,
+    title: &str,
+    options: &WriteOptions,
 ) -> Result<()> {
-    let class = read_class(client, &address.class).await;
+    let class = read_class(client, &address.class).await?;
+    let mut batch = Batch::new(title, options.force);
+    if !class.trigger_fields.is_empty() && !options.fire_triggers {
+        batch.skips_triggers = true;
+        client.note(&format!(
+            "note: the triggers on the fields {} do not fire without --fire-triggers",
+            class.trigger_fields.join(", ")
+        ));
+    }
     let mut writer = ObjectWriter {
         client: client.clone(),
         class: address.class.clone(),
         overwrite,
         batch,
-        needs_state_version: class.is_ok_and(|class| class.state_version > Some(1)),
+        needs_state_version: class.state_version > Some(1),
         last: None,
         counts: Counts::default(),
     };
@@ -140,6 +159,13 @@ async fn restore(
     counts.add(writer.last.as_ref());
     let objects = counted(counts.restored, "object");
     client.print(&counts, &format!("restored {objects} from {}", from.title))?;
+    if counts.left_out_timers > 0 {
+        client.note(&format!(
+            "warning: the restore leaves out {} of these objects\n\
+             hint: only `oprc backup restore` restores timers, into a new cluster",
+            counted(counts.left_out_timers, "timer")
+        ));
+    }
     let existing = counts.existing;
     let unchanged = Failure::Unsuccessful(
         format!("{existing} objects exist already, and were not changed"),
@@ -172,6 +198,9 @@ impl ObjectWriter {
         for (parts, progress) in objects.iter().zip(written) {
             if parts.first().is_some_and(|part| part.is_first) {
                 self.counts.add(self.last.as_ref());
+            }
+            if matches!(progress, Some(Progress::Written(_))) {
+                self.counts.left_out_timers += parts.iter().map(|part| part.timers).sum::<u64>();
             }
             self.last = progress;
         }

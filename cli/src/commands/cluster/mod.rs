@@ -1,6 +1,7 @@
 //! `oprc cluster` and `oprc status`: the hosts, grids and replicas of a cluster.
 
 mod audit;
+mod backup_age;
 mod doctor;
 pub(crate) mod grid;
 mod recover;

@@ -11,7 +11,7 @@ use oprc_types::catalog::DEFAULT_GRID;
 use oprc_types::limits::MIB_U64;
 use serde::Serialize;
 
-use super::grid;
+use super::{backup_age, grid};
 use crate::client::Client;
 use crate::failure::Result;
 use crate::terminal::output::{self, cell, counted};
@@ -49,6 +49,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
         stopped_work: &stopped,
     };
     let mut parts = vec![text(&cluster)];
+    parts.extend(backup_age::line(&cluster));
     parts.extend((!stopped.is_empty()).then(|| stopped_work(&stopped)));
     client.print(&status, &parts.join("\n\n"))?;
 
@@ -56,6 +57,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
     let warnings = [
         Vec::from_iter((!is_complete).then(|| unread.to_owned())),
         Vec::from_iter(unfinished_upgrade(&cluster)),
+        backup_age::warnings(&cluster),
         cluster.warnings,
         cluster.placement_warnings,
         cluster.suspended,

@@ -28,6 +28,8 @@ pub(crate) struct Batch {
     name: String,
     /// The values are not checked against the state that the class declares.
     force: bool,
+    /// The writes fire no triggers.
+    pub(crate) skips_triggers: bool,
 }
 
 impl Batch {
@@ -37,6 +39,7 @@ impl Batch {
         Self {
             name: format!("{title}, begun {now}"),
             force,
+            skips_triggers: false,
         }
     }
 }
@@ -77,6 +80,7 @@ impl Part {
         let path = class_path(class, &["objects", object.as_str()]);
         let request = |method| {
             let request = client.request(method, &path).query("batch", [&batch.name]);
+            let request = request.switch("skip_triggers", batch.skips_triggers);
             request.switch("force", batch.force).json(&self)
         };
         match effect {

@@ -52,6 +52,6 @@ pub use state_shape::{
 };
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
-    CATALOG_GROUP, CATALOG_PARTITION, CatalogView, DEFAULT_GRID, Founding, Grid, HostStart, Node,
-    NodeState, PartitionInfo, Suspension,
+    BackupTimes, CATALOG_GROUP, CATALOG_PARTITION, CatalogView, DEFAULT_GRID, Founding, Grid,
+    HostStart, Node, NodeState, PartitionInfo, Suspension,
 };

@@ -182,6 +182,7 @@ mod tests {
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
                 first_issuer: None,
+                backups: None,
             });
             Redundancy::of(&view, |_| true, |_, _| false).with_one_copy
         };

@@ -82,6 +82,21 @@ pub struct Founding {
     /// absent until a gateway has had an issuer. `Feature::FirstIssuer`.
     #[prost(fixed64, optional, tag = "12")]
     pub first_issuer: Option<u64>,
+    /// Absent until the first backup. Needs `Feature::BackupTimes`.
+    #[prost(message, optional, tag = "9")]
+    pub backups: Option<BackupTimes>,
+}
+
+/// When the commands of `oprc backup` have last reported a success, in milliseconds since the Unix
+/// epoch; 0 for never. Needs `Feature::BackupTimes`.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct BackupTimes {
+    /// When a complete backup was stored.
+    #[prost(uint64, tag = "1")]
+    pub backup_ms: u64,
+    /// When a segment of the archive was stored.
+    #[prost(uint64, tag = "2")]
+    pub archive_ms: u64,
 }
 
 /// A host of the cluster.
@@ -219,6 +234,11 @@ impl CatalogView {
         const MARGIN_MS: u64 = 10 * 60_000;
         let since_ms = self.founding.map_or(0, |it| it.timeless_keys_since_ms);
         self.version().has(Feature::TimelessRequestKeys) && begun_ms > since_ms + MARGIN_MS
+    }
+
+    /// When the last backup and the last segment of the archive were stored.
+    pub fn backup_times(&self) -> BackupTimes {
+        self.founding.and_then(|it| it.backups).unwrap_or_default()
     }
 
     /// The newest version that a host supports, and to which the cluster can be finalised once all

@@ -206,3 +206,11 @@ pub struct LogPosition {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
+
+/// Reports that a client has stored a backup completely. Needs `Feature::BackupTimes`.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RecordBackup {
+    /// The client has stored a segment of the archive instead.
+    #[prost(bool, tag = "1")]
+    pub is_archive: bool,
+}

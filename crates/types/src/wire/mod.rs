@@ -44,7 +44,7 @@ pub use audit::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLo
 pub use backup::{
     BackupRequest, BackupResult, BackupStep, BackupStepResult, EntriesRead, KeepStates,
     KeptCatalog, KeptState, KeptStates, LogPosition, PauseCommits, PauseForRestorePoint,
-    PinEntries, ReadEntries, ReadPiece, ReportStates, StatePiece,
+    PinEntries, ReadEntries, ReadPiece, RecordBackup, ReportStates, StatePiece,
 };
 pub use calls::{
     AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,

@@ -93,6 +93,9 @@ pub struct WriteObject {
     /// The values are not checked against the state that the class declares.
     #[prost(bool, tag = "13")]
     pub force: bool,
+    /// The write fires no triggers. Needs `Feature::ObjectCopies`.
+    #[prost(bool, tag = "17")]
+    pub skips_triggers: bool,
 }
 
 impl WriteObject {
@@ -266,6 +269,9 @@ pub struct ListFields {
     /// See [`super::Invoke::class_id`].
     #[prost(message, required, tag = "8")]
     pub class_id: ClassId,
+    /// The last page has [`FieldPage::timers`]. Needs `Feature::ObjectCopies`.
+    #[prost(bool, tag = "9")]
+    pub counts_timers: bool,
 }
 
 /// A page of fields.
@@ -289,6 +295,10 @@ pub struct FieldPage {
     /// When the object expires unless it is written before.
     #[prost(uint64, optional, tag = "6")]
     pub object_expires_at_ms: Option<u64>,
+    /// The number of timers and delayed messages that the object's methods have set, if
+    /// [`ListFields::counts_timers`] asks for it. Needs `Feature::ObjectCopies`.
+    #[prost(uint64, optional, tag = "9")]
+    pub timers: Option<u64>,
 }
 
 /// Lists one page of the objects of a class in one partition.

@@ -3,7 +3,7 @@
 
 use super::activity::{HostActivity, ReadActivity};
 use super::audit::{AuditPage, AuditedOperation, ReadAuditLog};
-use super::backup::{BackupRequest, BackupResult};
+use super::backup::{BackupRequest, BackupResult, RecordBackup};
 use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
 use super::class_config::{ChangeConfig, ConfigRead, ReadConfig};
 use super::classes::{
@@ -165,6 +165,9 @@ pub enum Op {
     /// A step of a backup.
     #[prost(message, tag = "95")]
     Backup(BackupRequest),
+    /// Record the time of a stored backup. Needs `Feature::BackupTimes`.
+    #[prost(message, tag = "94")]
+    RecordBackup(RecordBackup),
     /// Change the configuration of a class.
     #[prost(message, tag = "96")]
     ChangeConfig(ChangeConfig),
@@ -387,6 +390,9 @@ pub enum Answer {
     /// Of [`Op::RecordOperation`]: the record is durable.
     #[prost(message, tag = "91")]
     OperationRecorded(Empty),
+    /// Of [`Op::RecordBackup`]. Needs `Feature::BackupTimes`.
+    #[prost(message, tag = "94")]
+    BackupRecorded(Empty),
     /// Of [`Op::ReadAuditLog`].
     #[prost(message, tag = "92")]
     AuditLog(AuditPage),

@@ -24,11 +24,11 @@ use super::{
     QueryCount, QueryObjects, QueryPage, ReadActivity, ReadAuditLog, ReadCatalog, ReadChecksum,
     ReadChunk, ReadConfig, ReadDecision, ReadDeployment, ReadEntries, ReadEvents, ReadField,
     ReadInvocation, ReadLogs, ReadPiece, ReadResponse, ReadResponseHead, ReadStatistics,
-    ReadStatus, RebuildPermits, RecordIssuer, RemoveClass, ReportConnections, ReportStates,
-    RequestRebuild, ResponsePiece, Revision, Rollback, SendState, SetHost, SplitGroup, StatePiece,
-    Submit, Transaction, TransactionRequest, TransactionResult, TransactionStep,
-    TransactionStepResult, TryMessages, TryUpgrade, TryWorkflows, UpgradeTried, WorkChanged,
-    WorkPage, WorkflowsTried, WriteObject, WriteUpload, Written,
+    ReadStatus, RebuildPermits, RecordBackup, RecordIssuer, RemoveClass, ReportConnections,
+    ReportStates, RequestRebuild, ResponsePiece, Revision, Rollback, SendState, SetHost,
+    SplitGroup, StatePiece, Submit, Transaction, TransactionRequest, TransactionResult,
+    TransactionStep, TransactionStepResult, TryMessages, TryUpgrade, TryWorkflows, UpgradeTried,
+    WorkChanged, WorkPage, WorkflowsTried, WriteObject, WriteUpload, Written,
 };
 use crate::access::ChangeKey;
 use crate::error::{Code, Execution, Problem};
@@ -156,6 +156,7 @@ protocol! {
     RecordOperation(AuditedOperation) => OperationRecorded(Empty),
     ReadAuditLog(ReadAuditLog) => AuditLog(AuditPage),
     Backup(BackupRequest) => Backup(BackupResult),
+    RecordBackup(RecordBackup) => BackupRecorded(Empty),
     ChangeConfig(ChangeConfig) => ConfigChanged(Revision),
     ReadConfig(ReadConfig) => Config(ConfigRead),
     QueryObjects(QueryObjects) => Matches(QueryPage),

@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod backup;
+pub(crate) mod backup_times;
 mod broken_links;
 pub(crate) mod finalize;
 pub(crate) mod grids;

@@ -73,6 +73,13 @@ pub struct ClusterDocument {
     pub worker_warnings: Vec<String>,
     /// The users, addresses or limited keys that use the most of the gateway that answers.
     pub largest_consumers: Vec<ConsumerDocument>,
+    /// When the last backup was stored, in milliseconds since the Unix epoch; absent if none is
+    /// recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup_ms: Option<u64>,
+    /// The same for the archive. A running archiver renews this time every five minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_archive_ms: Option<u64>,
 }
 
 /// A host.
@@ -335,6 +342,8 @@ fn cluster_document(
         exceeded_quotas: exceeded_quotas(reported),
         join_faults: Vec::new(),
         largest_consumers: Vec::new(),
+        last_backup_ms: Some(view.backup_times().backup_ms).filter(|ms| *ms > 0),
+        last_archive_ms: Some(view.backup_times().archive_ms).filter(|ms| *ms > 0),
         workers: workers::list(reported),
         worker_warnings: workers::warnings(view, reported),
     }

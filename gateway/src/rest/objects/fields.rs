@@ -95,7 +95,7 @@ pub(crate) struct FieldListParams {
     /// Only fields whose keys begin with this text, up to 256 bytes of UTF-8.
     prefix: Option<String>,
     /// Return JSON as `$text` if it has line breaks or white space around it, or if strict parsers
-    /// refuse it. Each value then keeps all its bytes.
+    /// refuse it. Each value then keeps all its bytes. The last page also counts the timers.
     exact: Option<bool>,
 }
 
@@ -118,7 +118,7 @@ pub(crate) async fn list(
         consistency: consistency.get(),
         ..page.page(ListingKind::Field)?
     };
-    let page = fetch_page(&context, &class, &object, &wanted).await?;
+    let page = fetch_page(&context, &class, &object, &wanted, exact == Some(true)).await?;
     let to_json = if exact == Some(true) {
         FieldValue::exact
     } else {

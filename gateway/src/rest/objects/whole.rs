@@ -59,6 +59,9 @@ pub(crate) struct WriteParams {
     /// Write values that do not fit the state that the class declares.
     #[param(default = false)]
     force: Option<bool>,
+    /// Fire no triggers, as for a restore. This needs the scope `deploy` too.
+    #[param(default = false)]
+    skip_triggers: Option<bool>,
     /// Names a task with many writes, such as an import. The audit log has one record for all.
     #[param(min_length = 1, max_length = 1024)]
     batch: Option<String>,
@@ -69,6 +72,7 @@ impl WriteParams {
     /// Those of [`ObjectWrite::in_batch`].
     pub(super) fn apply(self, write: ObjectWrite) -> Result<ObjectWrite> {
         let force = self.force.unwrap_or_default();
+        let write = write.skipping_triggers(self.skip_triggers.unwrap_or_default());
         write.forced(force).in_batch(self.batch)
     }
 }

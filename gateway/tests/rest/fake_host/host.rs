@@ -363,6 +363,7 @@ impl FakeHost {
             Op::CloseConnection(_) => Answer::ConnectionClosed(Empty {}),
             Op::ReportConnections(_) => Answer::ConnectionsReported(Empty {}),
             Op::SetHost(_) => Answer::HostSet(revision()),
+            Op::RecordBackup(_) => Answer::BackupRecorded(Empty {}),
             Op::RecordOperation(_) => Answer::OperationRecorded(Empty {}),
             Op::ChangeConfig(_) => Answer::ConfigChanged(revision()),
             Op::PruneVersions(_) => Answer::VersionsPruned(revision()),

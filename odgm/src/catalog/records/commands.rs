@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use oprc_types::access::ChangeKey;
-use oprc_types::catalog::{ClassSettings, Founding, Index, Method, Node, NodeState, StateShape};
+use oprc_types::catalog::{
+    BackupTimes, ClassSettings, Founding, Index, Method, Node, NodeState, StateShape,
+};
 use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{
     AuditedOperation, ChangeConfig, ChangeGrid, ChangeSuspension, DeploymentStart, Empty,
@@ -18,7 +20,7 @@ use super::audit::AuditEntry;
 pub(crate) struct CatalogChange {
     #[prost(
         oneof = "CatalogCommand",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 29, 30"
     )]
     pub(crate) command: Option<CatalogCommand>,
     /// For the audit log, if an administrator or deployer has requested the command.
@@ -138,6 +140,9 @@ pub(crate) enum CatalogCommand {
     /// Record the first JWT issuer. `Feature::FirstIssuer`.
     #[prost(message, tag = "30")]
     RecordIssuer(RecordIssuer),
+    /// Replace the times of the last backups, except by 0. Needs `Feature::BackupTimes`.
+    #[prost(message, tag = "29")]
+    RecordBackup(BackupTimes),
 }
 
 /// Changes of classes that take effect at the same revision.

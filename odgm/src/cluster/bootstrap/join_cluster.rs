@@ -320,6 +320,7 @@ impl Bootstrap {
             cluster_version: ClusterVersion::newest().0,
             timeless_keys_since_ms: 0,
             first_issuer: None,
+            backups: None,
         };
         let mut log = WaitLog::default();
         while let Err(problem) = self.catalog.found(founding).await {

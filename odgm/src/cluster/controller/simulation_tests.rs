@@ -59,6 +59,7 @@ impl World {
             cluster_version: 0,
             timeless_keys_since_ms: 0,
             first_issuer: None,
+            backups: None,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         let group = GroupModel {

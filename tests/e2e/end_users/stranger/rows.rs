@@ -386,6 +386,8 @@ fn cluster(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("DELETE API/cluster/grids/{grid=spare}"),
         at.rest("POST API/cluster/verify"),
         at.rest("POST API/cluster/finalize"),
+        at.rest("POST API/cluster/backup-times")
+            .json(&json!({ "is_archive": false })),
         at.rest("POST API/cluster/split?partition=default/0"),
         change("drain").by(AdminOfLargerCluster),
         change("remove").by(AdminOfLargerCluster),

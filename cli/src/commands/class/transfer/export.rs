@@ -12,13 +12,15 @@ use futures::{StreamExt as _, stream};
 use oprc_gateway::documents::{Listing, ObjectSummary};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::PAGE_ITEMS_MAX;
-use serde_json::json;
+use serde::Serialize;
 
+use super::left_out::LeftOut;
 use super::line::Line;
 use super::reader::{read_object, send_retried};
 use crate::arguments::address::class_path;
 use crate::client::{Client, parse_json};
 use crate::failure::{Failure, Result, cannot_create, cannot_read};
+use crate::terminal::message;
 use crate::terminal::output::{self, counted};
 
 /// Objects that are read at the same time.
@@ -46,31 +48,44 @@ struct Checkpoint {
     last_id: String,
 }
 
+/// The result of an export.
+#[derive(Serialize)]
+struct Summary {
+    /// The number of objects, with those before a checkpoint.
+    exported: u64,
+    left_out: LeftOut,
+}
+
 pub(crate) async fn run(client: &Client, args: ExportArgs) -> Result<()> {
     let class = &args.class;
     check_class(client, class).await?;
-    let Some(path) = args.file.filter(|path| path != Path::new("-")) else {
-        return export(client, class, &Checkpoint::default(), io::stdout())
-            .await
-            .map(drop);
+    let path = args.file.filter(|path| path != Path::new("-"));
+    let mut summary = match &path {
+        Some(path) => export_to_file(client, class, path, args.resume).await?,
+        None => export(client, class, &Checkpoint::default(), io::stdout()).await?,
     };
+    summary.left_out.count_work(client, class).await;
 
-    let exported = export_to_file(client, class, &path, args.resume).await?;
-    let text = format!(
-        "exported {} to {}",
-        counted(exported, "object"),
-        path.display()
-    );
-    client.print(&json!({ "exported": exported }), &text)
+    if let Some(path) = &path {
+        let objects = counted(summary.exported, "object");
+        client.print(
+            &summary,
+            &format!("exported {objects} to {}", path.display()),
+        )?;
+    }
+    // Also with `--output json`: an export to the standard output prints no summary.
+    if let Some(warning) = summary.left_out.warning() {
+        message::print(&warning);
+    }
+    Ok(())
 }
 
-/// Returns the number of objects in the file.
 async fn export_to_file(
     client: &Client,
     class: &ClassName,
     path: &Path,
     resume: bool,
-) -> Result<u64> {
+) -> Result<Summary> {
     // The rename would replace a device, a pipe or a link, and not write to it.
     if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
         return Err(Failure::Usage(format!(
@@ -100,22 +115,22 @@ async fn export_to_file(
         Checkpoint::default()
     };
     file.set_len(done.bytes)?;
-    let exported = export(client, class, &done, &file).await.inspect_err(|_| {
+    let summary = export(client, class, &done, &file).await.inspect_err(|_| {
         client.note(&format!("note: --resume continues the export in {name}"));
     })?;
 
     file.sync_all()?;
     fs::rename(&partial, path).map_err(cannot_create(path.display()))?;
-    Ok(exported)
+    Ok(summary)
 }
 
-/// Writes the objects that follow `done`. Returns the number of all objects.
+/// Writes the objects that follow `done`.
 async fn export(
     client: &Client,
     class: &ClassName,
     done: &Checkpoint,
     out: impl Write,
-) -> Result<u64> {
+) -> Result<Summary> {
     let progress = output::step_progress("objects", 0);
     if !progress.is_hidden() {
         // The API counts only up to a limit, and ids are cheap to list.
@@ -127,6 +142,10 @@ async fn export(
 
     let mut out = BufWriter::new(out);
     let mut exported = done.objects;
+    let mut left_out = LeftOut::default();
+    if done.objects > 0 {
+        left_out.add_timers(None);
+    }
     let mut pages = IdPages::First;
     while let Some(mut ids) = pages.read(client, class).await? {
         ids.retain(|id| id.as_str() > done.last_id.as_str());
@@ -141,6 +160,7 @@ async fn export(
                 ));
             }
             object.lines.copy_to(&mut out)?;
+            left_out.add_timers(object.timers);
             exported += 1;
             progress.set_position(exported);
         }
@@ -149,7 +169,7 @@ async fn export(
 
     // If the class was removed meanwhile, its last objects have only seemed to be deleted.
     check_class(client, class).await?;
-    Ok(exported)
+    Ok(Summary { exported, left_out })
 }
 
 /// Fails unless the class exists and the caller may read its objects.

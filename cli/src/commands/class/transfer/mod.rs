@@ -6,6 +6,7 @@
 pub(super) mod export;
 pub(super) mod import;
 mod input;
+mod left_out;
 mod line;
 mod reader;
 mod writer;

@@ -23,6 +23,8 @@ const LINE_BYTES: usize = MIB;
 pub(super) struct ObjectCopy {
     pub(super) lines: ObjectLines,
     pub(super) etag: String,
+    /// The number of its timers; `None` if the cluster does not count them.
+    pub(super) timers: Option<u64>,
 }
 
 /// Sends a request that is safe to repeat, until it has a lasting answer or the time is over.
@@ -80,6 +82,7 @@ async fn read_pages(client: &Client, class: &ClassName, id: &ObjectId) -> Result
             return Ok(ObjectCopy {
                 lines,
                 etag: response.etag()?,
+                timers: page.timers,
             });
         }
 

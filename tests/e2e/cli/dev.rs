@@ -262,7 +262,10 @@ fn server_is_changed_only_if_oprc_dev_has_started_it() {
         let first = Project::new(format!("http://127.0.0.1:{}", free_port()), manifest);
         let folder = first.path("project").to_str().unwrap().to_owned();
         let args = ["dev", &folder, "--server", &first.server].map(str::to_owned);
-        let _dev = Process::spawn("dev", &args, &first.path("log"));
+        // A host with this setting would wait for the other cluster.
+        let endpoint = format!("tcp/127.0.0.1:{}", free_port());
+        let join = [("OPRC_JOIN", endpoint.as_str())];
+        let _dev = Process::spawn_with(&join, "dev", &args, &first.path("log"));
         first.runs_generation(1).await;
         let second = ["dev", "project", "--server", &first.server];
         let printed = project.cli(&second, Some(&input)).await.ok();

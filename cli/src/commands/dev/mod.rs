@@ -77,6 +77,11 @@ pub(crate) async fn run(
             let data_dir = dir.join(DEFAULT_DATA_DIR);
             default_data_dir::check(&data_dir)?;
             let (mut args, mut tuning) = settings.up(listen, data_dir)?;
+            // These settings may be in the environment for a worker or a host. With them, the new
+            // server would join that cluster, and each edit would be deployed there.
+            args.gateway.mesh.links.join.clear();
+            args.gateway.mesh.links.zenoh_config = None;
+            args.node.bootstrap_expect = None;
             if args.gateway.mesh_listen.is_empty() && needs_workers(dir) {
                 args.gateway.mesh_listen.push(DEFAULT_ENDPOINT.to_owned());
             }

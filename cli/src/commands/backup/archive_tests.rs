@@ -83,6 +83,7 @@ async fn states_components_and_entries_are_copied_at_the_same_time() {
         starts: Vec::new(),
         components: Mutex::default(),
         backups_with_gap: 0,
+        reported_at: None,
     };
     let round = timeout(Duration::from_mins(1), archiver.round()).await;
     let PastTime(end_ms) = round.unwrap().unwrap();

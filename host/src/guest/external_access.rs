@@ -17,8 +17,8 @@ use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Invoke, Purpose};
 use oprc_wasm::journal::EffectList;
 use oprc_wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
-    OutputGateCheck, RequestEffect,
+    AttemptTimes, CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis,
+    OutgoingContext, OutputGateCheck, RequestEffect,
 };
 use tokio::time::Instant;
 
@@ -174,6 +174,12 @@ impl ExternalAccess {
         Some(self.mode.durable()?.get(own?, call))
     }
 
+    /// The timestamps that do not identify the calls and requests of work from `begun_ms`.
+    fn attempt_times(&self, begun_ms: Option<u64>) -> AttemptTimes {
+        let begun_ms = begun_ms.filter(|ms| self.client.catalog().has_timeless_keys(*ms));
+        begun_ms.map(AttemptTimes::since).unwrap_or_default()
+    }
+
     /// Makes the next nested call of the run.
     pub(super) fn call(
         &mut self,
@@ -226,7 +232,8 @@ impl ExternalAccess {
         if let Ok(CallPlan::Send(outgoing)) = &mut plan
             && is_function
         {
-            self.function_calls.identify(call.kind, outgoing);
+            let times = self.attempt_times(self.begun_ms);
+            self.function_calls.identify(call.kind, times, outgoing);
             if let Some(since_ms) = self.retried_since_ms.filter(|_| !outgoing.reads_only()) {
                 let age_ms = now_ms().saturating_sub(since_ms);
                 let checked = check_outcome_is_kept(&outgoing.callee, age_ms, &client.catalog());
@@ -330,7 +337,7 @@ impl ExternalAccess {
             effects: self.effect_list().clone(),
             key_basis,
             key_salt: key_salt.unwrap_or_default(),
-            begun_ms: begun_ms.filter(|ms| self.client.catalog().has_timeless_keys(*ms)),
+            times: self.attempt_times(begun_ms),
             may_be_replayed,
             gate,
         }

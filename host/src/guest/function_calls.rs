@@ -3,17 +3,18 @@
 //! No journal makes its runs take the same path, so the position of a call does not identify it.
 //! Its id depends on what it calls, and on the number of such calls before it.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use oprc_types::catalog::{CatalogView, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::loose_names;
-use oprc_wasm::Callee;
+use oprc_wasm::{AttemptTimes, Callee};
 
 use super::nested_calls::{OutgoingCall, short_hash};
 use crate::components::class_registry::find_class;
-use crate::turn::idempotency::client_retention_ms;
+use crate::turn::idempotency::{TIMELESS_ID_SUFFIX, client_retention_ms};
 
 /// Covers the time of a call, and the difference between the clocks of partitions.
 const EXPIRY_MARGIN_MS: u64 = 4 * 60_000;
@@ -25,10 +26,25 @@ pub(super) struct FunctionCalls {
 }
 
 impl FunctionCalls {
-    /// Gives the next call its id.
-    pub(super) fn identify(&mut self, kind: MethodKind, outgoing: &mut OutgoingCall) {
-        let (identity, count) = self.count(kind, &outgoing.callee, outgoing.reads_only());
+    /// Gives the next call its id. For a task, the `times` in the arguments do not count.
+    pub(super) fn identify(
+        &mut self,
+        kind: MethodKind,
+        times: AttemptTimes,
+        outgoing: &mut OutgoingCall,
+    ) {
+        let mut callee = outgoing.callee.clone();
+        if kind == MethodKind::Task
+            && let Cow::Owned(masked) = times.mask(&callee.payload)
+        {
+            callee.payload = masked.into();
+        }
+        let (identity, count) = self.count(kind, &callee, outgoing.reads_only());
         outgoing.salt_id(&[&identity.to_le_bytes()[..], &count.to_le_bytes()].concat());
+        if callee.payload != outgoing.callee.payload {
+            let id = format!("{}{TIMELESS_ID_SUFFIX}", outgoing.invoke.invocation);
+            outgoing.invoke.invocation = id.into();
+        }
     }
 
     /// Returns what identifies a call, and how many such calls the run has made with it.

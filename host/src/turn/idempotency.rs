@@ -33,6 +33,11 @@ use crate::mailbox::MailboxTicket;
 /// and a client whose clock is somewhat behind.
 const TEMPORARY_KEY_MARGIN_MS: u64 = 60_000;
 
+/// Ends the id of a task's call whose arguments contain timestamps, which differ between attempts.
+/// The id already depends on the rest of the arguments, so the fingerprint leaves them out. Such
+/// ids need `Feature::TimelessRequestKeys`.
+pub(crate) const TIMELESS_ID_SUFFIX: &str = "-timeless";
+
 /// Identifies a call that takes effect once.
 pub(crate) struct IdempotencyKey<'a> {
     invocation: &'a str,
@@ -67,9 +72,10 @@ impl<'a> IdempotencyKey<'a> {
         let mut key = Self::new(&invoke.invocation, invoke.keyed, is_nested, deadline)?;
         key.is_for_replay = invoke.chain.iter().any(|caller| caller.is_replay);
         if key.origin != KeyOrigin::Gateway {
+            let is_timeless = is_nested && invoke.invocation.ends_with(TIMELESS_ID_SUFFIX);
             key.fingerprint = fingerprint(&[
                 &loose_names::identity(&invoke.method),
-                &invoke.payload,
+                if is_timeless { &[] } else { &invoke.payload },
                 &invoke.form.to_le_bytes(),
                 &invoke.result_form.to_le_bytes(),
                 invoke.caller.as_bytes(),

@@ -125,6 +125,7 @@ async fn attempts_share_keys_and_equal_calls(server: Server) {
     start(&owner, "stumble", origin.url() + "/pay", 1).await;
     assert_eq!(reply(&owner).await.get("failure"), None);
     assert_eq!(owner.fields().await["n"], 1 + 10 + 20);
+    assert_eq!(owner.fields().await["stamps"], 1);
     let requests = origin.received("/pay");
     let key = |n: usize| &requests[n].headers["idempotency-key"];
     assert_eq!(key(0), key(1));

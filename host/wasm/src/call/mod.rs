@@ -4,6 +4,7 @@ mod context;
 mod jobs;
 mod messages;
 mod object_access;
+mod timestamps;
 
 pub use context::{Authorization, CallContext, ClassRevision, call_deadline};
 pub(crate) use jobs::TurnOver;
@@ -14,3 +15,4 @@ pub use object_access::{
     BucketWrite, CallOutcome, EffectPermission, InstanceLease, InstanceReuse, KeyBasis,
     ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, PageRange, RequestEffect,
 };
+pub use timestamps::AttemptTimes;

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
+use super::timestamps::AttemptTimes;
 use crate::journal::{Answer, ClockUse, EffectList, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other
@@ -176,7 +177,7 @@ pub trait ObjectAccess: Any + Send {
             effects: Arc::default(),
             key_basis: KeyBasis::Position,
             key_salt: Bytes::new(),
-            begun_ms: None,
+            times: AttemptTimes::default(),
             may_be_replayed: false,
             gate: Box::new(|_, _| no_access()),
         }
@@ -332,9 +333,8 @@ pub struct OutgoingContext {
     /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id.
     /// Can be empty.
     pub key_salt: Bytes,
-    /// When the run's task or message was created, in milliseconds since the Unix epoch. If it is
-    /// set, keys by [content](KeyBasis::Content) do not depend on timestamps near that time.
-    pub begun_ms: Option<u64>,
+    /// The timestamps on which keys by [content](KeyBasis::Content) do not depend.
+    pub times: AttemptTimes,
     /// An earlier run may have sent this run's requests, with the same keys.
     pub may_be_replayed: bool,
     /// Every request passes this before it leaves.

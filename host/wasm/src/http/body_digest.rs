@@ -13,7 +13,7 @@ use regex::bytes::Regex;
 use sha2::{Digest as _, Sha256};
 use uuid::{Builder, Uuid};
 
-use super::timestamps::AttemptTimes;
+use crate::call::AttemptTimes;
 
 /// The UUIDs that are remembered of one run.
 const GENERATED_UUIDS_MAX: usize = 10_000;
@@ -62,7 +62,7 @@ pub(super) fn body_digest(
     body: &[u8],
     delimiter: Option<&str>,
     uuids: &GeneratedUuids,
-    times: &AttemptTimes,
+    times: AttemptTimes,
 ) -> [u8; 32] {
     let mut hash = Sha256::new();
     let mut add_piece = |piece: &[u8]| {
@@ -105,7 +105,7 @@ mod tests {
                 body.as_bytes(),
                 delimiter.as_deref(),
                 &GeneratedUuids::default(),
-                &AttemptTimes::default(),
+                AttemptTimes::default(),
             )
         };
         let first = digest("boundary=a1", "a1", "ann");
@@ -121,7 +121,7 @@ mod tests {
         let digest = |random: u8, name: &str| {
             let uuid = Builder::from_random_bytes([random; 16]).into_uuid();
             let body = format!("id={uuid}&name={name}&again={:X}", uuid.simple());
-            body_digest(body.as_bytes(), None, &uuids, &AttemptTimes::default())
+            body_digest(body.as_bytes(), None, &uuids, AttemptTimes::default())
         };
         assert_eq!(digest(1, "ann"), digest(0xab, "ann"));
         assert_ne!(digest(1, "ann"), digest(0xab, "bob"));
@@ -133,7 +133,7 @@ mod tests {
         let uuids = GeneratedUuids::default();
         uuids.add([1; 16]);
         let body = b"--b id=01010101-0101-4101-8101-010101010101;--b--";
-        let digest = body_digest(body, Some("--b"), &uuids, &AttemptTimes::default());
+        let digest = body_digest(body, Some("--b"), &uuids, AttemptTimes::default());
         assert_eq!(
             format!("{:x}", bytes::Bytes::copy_from_slice(&digest)),
             "f2c603e89ecd131924de482763ab80e1f3ffc07433770fb62d2a862e2ed0e457"

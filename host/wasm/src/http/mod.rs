@@ -18,7 +18,6 @@ mod recording;
 mod request_keys;
 #[cfg(test)]
 mod response_tests;
-mod timestamps;
 mod turn_state;
 
 pub(crate) use body_digest::GeneratedUuids;

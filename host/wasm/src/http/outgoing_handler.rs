@@ -313,7 +313,7 @@ impl OutgoingRequests {
             let salt = &self.context.key_salt;
             let memory = self.client.buffer_memory();
             RequestKeys::new(&self.call, &self.object, salt, self.uuids.clone(), memory)
-                .without_timestamps(self.context.begun_ms)
+                .without(self.context.times)
         })
     }
 }

@@ -27,7 +27,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::body_digest::{GeneratedUuids, body_digest, multipart_delimiter};
 use super::exchange::REQUEST_TOO_LARGE;
-use super::timestamps::AttemptTimes;
+use crate::call::AttemptTimes;
 use crate::call::CallContext;
 use crate::error::{busy, internal};
 use crate::journal::hash_parts;
@@ -98,9 +98,8 @@ impl RequestKeys {
         }
     }
 
-    /// Leaves out the timestamps that the attempts of work from `begun_ms` can read from the clock.
-    pub(super) fn without_timestamps(self, begun_ms: Option<u64>) -> Self {
-        let times = begun_ms.map(AttemptTimes::since).unwrap_or_default();
+    /// Leaves these times out of the content of requests.
+    pub(super) fn without(self, times: AttemptTimes) -> Self {
         Self { times, ..self }
     }
 
@@ -129,7 +128,7 @@ impl RequestKeys {
         let earlier = OptionFuture::from(self.counts.insert(target, next));
 
         let delimiter = multipart_delimiter(request.headers());
-        let (uuids, times) = (self.uuids.clone(), self.times.clone());
+        let (uuids, times) = (self.uuids.clone(), self.times);
         let memory = self.memory.reservation(self.counts_memory.class());
         let read = Buffer::read(mem::take(request.body_mut()), memory, self.pause_max);
         let (finish, finished) = oneshot::channel();
@@ -140,7 +139,7 @@ impl RequestKeys {
             let mut counts = earlier.await.and_then(Result::ok).unwrap_or_default();
             let buffered = read.map(|(buffer, end)| BufferedRequest {
                 key: end.map(|()| {
-                    let digest = body_digest(&buffer.data, delimiter.as_deref(), &uuids, &times);
+                    let digest = body_digest(&buffer.data, delimiter.as_deref(), &uuids, times);
                     let count = counts.entry(digest).or_default();
                     *count += 1;
                     numbered_key(hash.chain_update(digest), *count)

@@ -101,11 +101,17 @@ impl Guest for Web {
         for by in amounts {
             let _ = objects::invoke(&task.owner, "add", format!("[{by}]").as_bytes());
         }
+        let stamp = format!("[{}]", now.as_millis());
+        objects::invoke(&task.owner, "stamp", stamp.as_bytes()).expect("the stamp is counted");
         assert!(task.attempt > 1, "on purpose");
     }
 
     fn add(by: i64) {
         fields::increment("n", by);
+    }
+
+    fn stamp(_at_ms: u64) {
+        fields::increment("stamps", 1);
     }
 
     fn put(key: String, value: String) {

@@ -15,7 +15,7 @@ const TONES = {
 };
 /** What a cancellation does to each kind. */
 const CANCELLATIONS = {
-  workflow: "Its calls and tasks go on, and its next sleep or signal fails.",
+  workflow: "Its calls and tasks continue, and its next sleep or signal fails.",
   task: "It is stopped, and its reply is a failure.",
   call: "It fails and takes no effect.",
   timer: "Its message is not sent.",
@@ -129,7 +129,7 @@ export function verbs(name, item, changed) {
     return [
       verb("Retry", "retry"),
       verb("Retry with the newest code", "retry", null, { latest: true }),
-      verb("Release", "cancel", "Its call fails, and what it did in other objects stands.", {
+      verb("Release", "cancel", "Its call fails, and what it did in other objects remains.", {
         force: true,
       }),
     ];

@@ -97,7 +97,7 @@ impl Context {
                 Ok(())
             }
             _ => Err(
-                ApiError::new(Code::Conflict, "the token is that of another caller")
+                ApiError::new(Code::Conflict, "the token belongs to another caller")
                     .hint("open another WebSocket with it"),
             ),
         }

@@ -169,7 +169,8 @@ pub(crate) fn too_many_transactions() -> Problem {
 /// The outcome of a call whose turn is given up. Callers take it as certain.
 pub(crate) fn given_up(reason: &str) -> Problem {
     let detail = format!(
-        "{reason}; what the call did in other objects stands, and its own writes are dropped"
+        "{reason}; what the call did in other objects stays committed, and its own writes are \
+         dropped"
     );
     Problem::new(Code::Conflict, detail)
 }

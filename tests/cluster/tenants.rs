@@ -68,7 +68,7 @@ fn tenants_share_neither_disks_nor_faults() {
         lose_all_hosts(&cluster, &RED, &BLUE, &blue).await;
         lose_all_hosts(&cluster, &BLUE, &RED, &red).await;
         let mut logs = (0..HOSTS).map(|host| cluster.log(Party::Host(host)));
-        assert!(logs.any(|log| log.contains("this host serves by its own copy")));
+        assert!(logs.any(|log| log.contains("this host uses its own copy of the catalog")));
 
         RED.check_disks(&cluster).await;
         BLUE.check_disks(&cluster).await;

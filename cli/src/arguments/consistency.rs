@@ -8,11 +8,12 @@ use oprc_types::wire;
 /// Consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Consistency {
-    /// Includes every acknowledged write; the leader answers by its lease, which relies on clocks
+    /// Includes every acknowledged write; the leader answers alone while its lease is valid, which
+    /// relies on clocks
     Lease,
     /// Includes every acknowledged write; the leader confirms with a majority first
     Linearizable,
-    /// The state of any replica, which can be old; the possible age is printed
+    /// Reads from any replica, whose state can be old; the command prints its maximum age
     Stale,
 }
 
@@ -30,8 +31,8 @@ impl fmt::Display for Consistency {
 /// What a gateway can use for requests that name no consistency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum DefaultConsistency {
-    /// The leader answers by its lease; if a hypervisor has paused its machine, reads can be old
-    /// for 0.8 s afterwards
+    /// The leader answers alone while its lease is valid; after its virtual machine was paused, it
+    /// can return old data for 0.8 s
     Lease,
     /// The leader confirms with a majority first, which takes one round trip between hosts
     Linearizable,

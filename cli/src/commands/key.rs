@@ -30,8 +30,8 @@ pub(crate) enum KeyCommand {
     Rotate(Remote<RotateKeyArgs>),
     /// Make a key valid that was created while the gateway ran without --auth
     ///
-    /// `oprc key ls` marks these keys as unconfirmed. Anyone who could reach the gateway can have
-    /// created them.
+    /// `oprc key ls` marks these keys as unconfirmed. Anyone who could reach the gateway may have
+    /// created these keys.
     Confirm(Remote<KeyNameArgs>),
     /// Revoke a key; it stops working within a second
     Revoke(Remote<RevokeKeyArgs>),
@@ -86,8 +86,9 @@ pub(crate) struct RevokeKeyArgs {
     pub(crate) name: KeyName,
     /// Also stop the code of a stolen key: remove all classes that the key can deploy
     ///
-    /// Their objects stay, and return when you deploy the classes again. These are then read-only,
-    /// until `oprc class read-only CLASS off`. Not for a key that can deploy all classes.
+    /// The objects of these classes are kept, and are available when you deploy the classes again.
+    /// The classes are then read-only, until `oprc class read-only CLASS off`. This flag is refused
+    /// for a key that can deploy all classes.
     #[arg(long)]
     pub(crate) remove_classes: bool,
 }

@@ -27,9 +27,9 @@ pub(crate) struct AccessArgs {
     pub(crate) auth: bool,
     /// File with the root token, which allows everything
     ///
-    /// It is needed to create the first keys. `oprc key token` prints a new one. Only its owner may
-    /// have access to it. With `oprc up` the default is the file root-key in the data directory,
-    /// which is created at the first start.
+    /// You need the root token to create the first API keys. `oprc key token` prints a new token.
+    /// Only the file's owner may have access to the file. With `oprc up` the default is the file
+    /// root-key in the data directory, which is created at the first start.
     #[arg(long, value_name = "FILE")]
     pub(crate) root_key_file: Option<PathBuf>,
     /// Serve other machines without --auth

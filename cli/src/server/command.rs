@@ -18,7 +18,7 @@ use crate::telemetry::traces;
 pub(crate) enum ServerCommand {
     /// Run a complete server in one process: host, catalog and gateway
     ///
-    /// With --mesh-listen and --join it is a host of a cluster that is its own gateway.
+    /// With --mesh-listen and --join, the process is a host of a cluster and also a gateway.
     #[command(mut_args = server_flag)]
     Up(UpArgs),
     /// Run a host, which stores objects and executes their methods

@@ -129,14 +129,14 @@ pub(crate) struct NodeArgs {
     /// File with the keys that encrypt the secrets of classes, outside the data directory; all
     /// hosts need the same one
     ///
-    /// Each line is a key, as `openssl rand -hex 32` prints. The first one encrypts new secrets.
+    /// Each line is a key, as `openssl rand -hex 32` prints. The first key encrypts new secrets.
     /// Only the owner may have access to the file.
     #[arg(long, value_name = "FILE")]
     pub(crate) secrets_key_file: Option<PathBuf>,
     /// Create a cluster once this number of hosts is present, unless one already exists
     ///
     /// The number includes this host. By default a host with --join waits for an existing cluster,
-    /// and a host without it creates a cluster of its own.
+    /// and a host without --join creates a new cluster.
     #[arg(long, value_name = "HOSTS", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) bootstrap_expect: Option<u32>,
     /// Replicas of each partition of the grid `default`; takes effect when the cluster is created
@@ -148,7 +148,8 @@ pub(crate) struct NodeArgs {
     /// Label by which grids select this host, such as `disk=ssd`; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     pub(crate) label: Vec<Label>,
-    /// Give this host a label, such as `tenant=acme`, and only the grids whose selectors name it
+    /// Give this host a label, such as `tenant=acme`, and reserve the host for the grids whose
+    /// selectors name that label
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) reserved_for: Option<Label>,
     /// Partitions of the grid `default`; at most this many hosts can share its calls [default: 16]
@@ -162,8 +163,8 @@ pub(crate) struct NodeArgs {
     /// 0.3; set it on all hosts
     #[arg(long)]
     pub(crate) allow_team_async: bool,
-    /// Run no code of these classes, such as `Order,Shop*` or `*`, so that you can remove one that
-    /// crashes its host
+    /// Run no code of these classes, such as `Order,Shop*` or `*`, so that you can remove a class
+    /// that crashes its host
     ///
     /// Their calls fail, and their messages wait.
     #[arg(long, value_name = "CLASS", value_delimiter = ',', value_parser = class_pattern::parse)]

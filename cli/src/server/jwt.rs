@@ -29,7 +29,8 @@ pub(crate) struct JwtArgs {
     pub(crate) jwt_audience: Vec<String>,
     /// JSON Web Key Set of the issuer: a file or an https URL [default: found by OIDC discovery]
     ///
-    /// A file is checked for changes every second. Give one for each issuer, in their order.
+    /// A file is checked for changes every second. Give this flag once for each issuer, in the
+    /// order of the issuers.
     #[arg(long, value_name = "FILE|URL", value_delimiter = ',')]
     pub(crate) jwt_jwks: Vec<KeySource>,
     /// URL at which MCP clients reach this server, such as `https://app.example`
@@ -37,10 +38,11 @@ pub(crate) struct JwtArgs {
     /// The MCP server of a class then also accepts JWTs whose audience is its own URL.
     #[arg(long, value_name = "URL")]
     pub(crate) public_url: Option<PublicUrl>,
-    /// Claim with the scopes, as an array or a text with spaces; without it, no token has scopes
+    /// Claim with the scopes, as an array or a space-separated string; without this flag, no token
+    /// has scopes
     ///
     /// Dots select a nested claim, such as `realm_access.roles`. Users must not be able to choose
-    /// its value. It counts only in tokens of the first issuer.
+    /// the value of this claim. The claim is read only from tokens of the first issuer.
     #[arg(long, value_name = "CLAIM")]
     pub(crate) jwt_scopes_claim: Option<String>,
     /// Prefix of the scopes for this service, as in oprc:read:Counter; other scopes are ignored

@@ -99,7 +99,7 @@ fn defaults(
     };
     let is_other = |it: &Value| it.is_array() || it.is_table() || it.is_datetime();
     if values.iter().any(is_other) {
-        return Err("a value must be a text, a number, true or false");
+        return Err("a value must be a string, a number, true or false");
     }
     Ok(values.iter().map(|value| &*text_of(value).leak()).collect())
 }

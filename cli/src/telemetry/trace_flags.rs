@@ -11,7 +11,7 @@ pub(crate) struct TraceArgs {
     /// `http://127.0.0.1:4317`
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_name = "URL", value_parser = endpoint)]
     pub(crate) otlp_endpoint: Option<Url>,
-    /// Part of the calls to trace, from 0 to 1
+    /// Fraction of the calls to trace, from 0 to 1
     ///
     /// A call with a `traceparent` header follows the sampling decision in that header.
     #[arg(long, value_name = "RATIO", default_value = "1", value_parser = ratio)]

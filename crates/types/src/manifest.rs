@@ -453,8 +453,7 @@ fn check_classes(key: &str, texts: Option<Vec<String>>) -> Result<Option<ClassPa
     }
     let parse = |text: &String| {
         ClassPattern::parse(text).ok_or_else(|| {
-            let allowed =
-                "a class, the beginning of class names with a star, as in Shop*, or a star";
+            let allowed = "a class, a prefix of class names with a star, as in Shop*, or a star";
             invalid(format!(
                 "{text:?} in allow.{key} is not allowed; it may be {allowed}"
             ))

@@ -18,14 +18,15 @@ pub(super) fn unauthenticated(detail: &str) -> ApiError {
 pub(crate) fn needs_token() -> ApiError {
     unauthenticated("the request has no credentials").hint(
         "send a token or an API key as `Authorization: Bearer ...`; an administrator creates a key \
-         with `oprc key create`. A method needs none if its public mark has `visitors`",
+         with `oprc key create`. A method needs no token if its annotation @public has `visitors`",
     )
 }
 
 /// A page under `oprc dev` has no token, and so only the rights that it would have in production.
 pub(crate) fn page_needs_token() -> ApiError {
     unauthenticated("the page has sent no token, so it is a visitor").hint(
-        "give its client a token such as dev.ann, or add `visitors` to the public mark of a method",
+        "give its client a token such as dev.ann, or add `visitors` to the annotation @public of \
+         a method",
     )
 }
 

@@ -14,7 +14,7 @@ pub(crate) async fn report_unconfirmed_keys(mesh: Mesh) {
         tracing::warn!(
             keys,
             "these API keys were created without authentication, and are not valid; \
-             make those valid that you know with `oprc key confirm NAME`, and revoke the others"
+             confirm the keys that you know with `oprc key confirm NAME`, and revoke the other keys"
         );
     }
 }

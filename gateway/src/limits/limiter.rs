@@ -198,7 +198,7 @@ impl ClassLimiter {
         }
         *since = Instant::now();
         let detail = format!(
-            "the hosts of class {} are busy, and {} has its share of {share} calls",
+            "the hosts of class {} are busy, and {} has reached its quota of {share} calls",
             self.name,
             consumer.kind()
         );

@@ -96,7 +96,7 @@ pub(crate) async fn fetch_page(
 ) -> Result<FieldPage> {
     if page.prefix.len() > FIELD_KEY_BYTES_MAX || page.prefix.chars().any(char::is_control) {
         return Err(
-            ApiError::invalid("the prefix is not the beginning of any field key").hint(format!(
+            ApiError::invalid("no valid field key can begin with this prefix").hint(format!(
                 "send up to {FIELD_KEY_BYTES_MAX} bytes of UTF-8 without control characters"
             )),
         );

@@ -190,7 +190,7 @@ fn reason(error: &serde_json::Error) -> String {
 
 fn malformed(reason: &str) -> ApiError {
     ApiError::invalid(format!("invalid attachment: {reason}")).hint(
-        "send a JSON object with any of the texts key, idempotency-key, traceparent, consistency, \
+        "send a JSON object with any of the strings key, idempotency-key, traceparent, consistency, \
          accept, if-match (the etag of a reply), if-none-match, prefix and cursor, the numbers \
          timeout-ms, wait-ms and limit, and the booleans erase and force",
     )

@@ -132,7 +132,7 @@ pub(crate) fn check_reply_not_public(class: &Class, method: &str) -> Result<(), 
     }
     let detail =
         format!("the reply method `{method}` is public, so a client could forge the reply");
-    let hint = "remove its mark or its entry in [class.allow], or name another method";
+    let hint = "remove its annotation or its entry in [class.allow], or name another method";
     Err(Problem::new(Code::Invalid, detail).hint(hint))
 }
 

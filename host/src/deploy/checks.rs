@@ -235,7 +235,7 @@ fn check_kept_settings(host: &DeployContext, deploy: &ClassDeployment) -> Result
     if current.is_none_or(|class| class.settings.of_manifest() == deploy.settings.of_manifest()) {
         return Ok(());
     }
-    let detail = "another deployment has just changed the settings that this one would keep";
+    let detail = "another deployment has just changed the settings that this deployment would keep";
     Err(Problem::not_run(Code::Conflict, detail).hint("deploy again"))
 }
 
@@ -305,7 +305,7 @@ async fn load_until<T>(
     if let Ok(loaded) = timeout_at(deadline, load).await {
         return loaded;
     }
-    let detail = "the component is still being compiled, and that goes on";
+    let detail = "the component is still being compiled, and the compilation continues";
     Err(Problem::not_run(Code::Deadline, detail)
         .hint("deploy it again: the host then waits for the same compilation"))
 }

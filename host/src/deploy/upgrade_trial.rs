@@ -161,5 +161,5 @@ impl Trial<'_> {
 fn unfinished() -> Problem {
     let detail = "the upgrade hook has not been tried on all objects yet, so no class has changed";
     Problem::not_run(Code::Deadline, detail)
-        .hint("repeat the command at once, and the trial continues")
+        .hint("repeat the command at once, and the dry run continues")
 }

@@ -94,8 +94,10 @@ impl FunctionAccess {
             Problem::new(Code::Invalid, detail)
         };
         if self.external.reads_only {
-            return Err(rejected("it is read-only")
-                .hint("remove its mark @readonly, or its entry in `readonly` in the manifest"));
+            return Err(rejected("it is read-only").hint(
+                "remove its annotation @readonly, or its entry in `readonly` in the \
+                       manifest",
+            ));
         }
         // The write could wait for the method's object. It would also be repeated or remain if the
         // method's turn is not committed.

@@ -166,7 +166,7 @@ impl MethodAccess {
         }
         let detail = format!("{} in a read-only method", change());
         Err(Problem::new(Code::Invalid, detail).hint(
-            "do not write in the method, or remove its mark @readonly or its entry in `readonly` \
+            "do not write in the method, or remove its annotation @readonly or its entry in `readonly` \
              in the manifest; in Rust, let it take `&mut self`",
         ))
     }

@@ -31,9 +31,9 @@ pub(crate) fn with_effects(
     let mut problem = after_commit(problem);
     let mut parts: Vec<_> = effects.items.iter().take(NAMED_MAX).map(describe).collect();
     if is_for_other_team || parts.is_empty() {
-        parts = vec!["its calls and requests may stand".to_owned()];
+        parts = vec!["its calls and requests may have taken effect".to_owned()];
     } else if parts.len() < effects.items.len() || !effects.is_complete {
-        parts.push("others may stand".to_owned());
+        parts.push("others may have taken effect".to_owned());
     }
     problem.is_public = false;
     problem.detail = format!(
@@ -53,8 +53,8 @@ pub(crate) fn after_commit(mut problem: Problem) -> Problem {
 fn describe(effect: &TurnEffect) -> String {
     let target = without_secrets(&effect.target);
     match effect.state() {
-        EffectState::Done => format!("{target} stands"),
-        EffectState::Unknown => format!("{target} may stand"),
+        EffectState::Done => format!("{target} took effect"),
+        EffectState::Unknown => format!("{target} may have taken effect"),
         EffectState::Failed => format!("{target} was called and failed"),
     }
 }
@@ -92,8 +92,11 @@ mod tests {
     fn error_shows_no_token_and_outsiders_no_target() {
         let effects = effects("k", EffectState::Done, false);
         let detail = |is_foreign| with_effects(Problem::default(), &effects, is_foreign).detail;
-        assert!(detail(false).ends_with("example.com:443/send/... stands, others may stand"));
-        assert!(detail(true).ends_with("but its calls and requests may stand"));
+        assert!(
+            detail(false)
+                .ends_with("example.com:443/send/... took effect, others may have taken effect")
+        );
+        assert!(detail(true).ends_with("but its calls and requests may have taken effect"));
     }
 
     #[test]

@@ -205,8 +205,10 @@ async fn change_grid(
 
 fn grid_not_drained(cause: &Problem) -> Problem {
     let detail = format!("the grid may have unfinished atomic methods or messages: {cause}");
-    Problem::new(Code::Conflict, detail)
-        .hint("try again when all partitions are available; if one is lost for good, add --force")
+    Problem::new(Code::Conflict, detail).hint(
+        "try again when all partitions are available; if a partition is permanently lost, \
+               add --force",
+    )
 }
 
 /// Removes a class. With `purge`, also removes its objects.
@@ -297,5 +299,8 @@ fn not_drained(class: &ClassName, cause: &str) -> Problem {
     );
     Problem::new(Code::Unavailable, detail)
         .with_execution(Execution::Unknown)
-        .hint("repeat the purge when all partitions are available; if one is lost for good, an administrator can add --force")
+        .hint(
+            "repeat the purge when all partitions are available; if a partition is permanently \
+               lost, an administrator can add --force",
+        )
 }

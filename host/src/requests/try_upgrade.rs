@@ -152,7 +152,7 @@ pub(super) fn planned_snapshot(
 
 /// The failure of a deployment whose hook has failed on an object.
 fn refusal(class: &ClassName, object: &ObjectId, failure: &Problem) -> Problem {
-    let detail = format!("in a trial on {class}/{object}, {}", failure.detail);
+    let detail = format!("in a dry run on {class}/{object}, {}", failure.detail);
     let remedy = "nothing was changed: correct the upgrade hook, or replace or delete the object; \
                   with --force, the calls of such objects and the queries of their class fail";
     let hints = [failure.hint.as_str(), remedy];

@@ -111,7 +111,8 @@ impl OutcomeShares {
 
 fn share_is_used(count: u64, bytes: u64) -> Problem {
     let detail = format!(
-        "the class stores {count} outcomes with {bytes} bytes for this caller, which is its share"
+        "the class stores {count} outcomes with {bytes} bytes for this caller, which is the \
+         caller's quota"
     );
     let hint = "wait until they expire; the owner of the class can raise `storage_mib` and \
                     `outcomes_max`, or lower `idempotency_retention_hours`";

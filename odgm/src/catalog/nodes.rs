@@ -36,7 +36,7 @@ pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
     let Some(founding) = state.founding else {
         return Err(Problem::new(
             Code::Unavailable,
-            "the cluster is not founded yet",
+            "the cluster has not been bootstrapped yet",
         ));
     };
     let before = state.nodes.get(&node.id);

@@ -339,7 +339,8 @@ fn no_leader(execution: i32) -> Problem {
     Problem::new(Code::NoQuorum, detail)
         .with_execution(Execution::try_from(execution).unwrap_or(Execution::Unknown))
         .hint(
-            "start these hosts again; if their disks are lost for good, see `oprc cluster recover`",
+            "start these hosts again; if their disks are permanently lost, see `oprc cluster \
+             recover`",
         )
         .retry_after_ms(SEARCH_MS) // The caller need not search as long again.
 }

@@ -462,7 +462,8 @@ fn check_position(query: &QueryObjects) -> Result<(), OdgmError> {
 fn too_many_long_lists(query: &QueryObjects) -> OdgmError {
     let (values, hint) = if query.is_search() {
         let hint = format!(
-            "keep searched texts within {INDEXED_VALUE_BYTES_MAX} bytes and {INDEX_BEGINNINGS_MAX} distinct beginnings of words, or make each part an object"
+            "keep searched texts within {INDEXED_VALUE_BYTES_MAX} bytes and \
+             {INDEX_BEGINNINGS_MAX} distinct prefixes of words, or make each part an object"
         );
         ("texts or lists", hint)
     } else {

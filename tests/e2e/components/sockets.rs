@@ -112,7 +112,7 @@ async fn sockets_are_bounded_and_end_with_their_run(server: &Server) {
 
     let reply = call(&class, "connect", many(true)).await;
     assert_fails(&reply, Code::FunctionError, "open sockets: close some");
-    assert_fails(&reply, Code::FunctionError, "may stand");
+    assert_fails(&reply, Code::FunctionError, "may have taken effect");
     let all_closed = async {
         for _ in 0..SOCKETS_PER_RUN_MAX {
             let (mut stream, _) = listener.accept().await.unwrap();

@@ -53,7 +53,9 @@ async fn rest_hides_faults_also_when_they_are_stored(kind: Kind) {
         assert_eq!(reply.header("idempotency-replayed"), replayed);
         assert_redacted(&app, &reply.problem(Code::Trap)).await;
     }
-    app.server.logged(&["k jwt:ann", "vault.post stands"]).await;
+    app.server
+        .logged(&["k jwt:ann", "vault.post took effect"])
+        .await;
 
     let token = app.issuer.token("owner", "oprc:deploy");
     let logs = app

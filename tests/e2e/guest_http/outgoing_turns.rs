@@ -129,10 +129,10 @@ async fn message_is_retried_unless_its_request_was_accepted(server: Server) {
     let mail = Class::deploy(&server, "Mail", guests::mailer(), "").await;
     for (path, attempts, verdict) in [
         ("/unavailable", 3, "was called and failed"),
-        ("/done", 1, "stands"),
-        ("/status/502", 1, "may stand"),
-        ("/status/504", 1, "may stand"),
-        ("/status/524", 1, "may stand"),
+        ("/done", 1, "took effect"),
+        ("/status/502", 1, "may have taken effect"),
+        ("/status/504", 1, "may have taken effect"),
+        ("/status/524", 1, "may have taken effect"),
     ] {
         let class = deploy(&server, "messages.attempts = 3", &[origin.url()]).await;
         let payload = request("POST", origin.url() + path).to_string();
@@ -153,7 +153,7 @@ async fn message_is_retried_unless_its_request_was_accepted(server: Server) {
 async fn error_names_the_call_that_stands(server: Server) {
     let class = Class::deploy(&server, "Caller", guests::caller(), "readonly = ['value']").await;
     let stands = format!(
-        "it committed nothing itself, but {}/b.add stands",
+        "it committed nothing itself, but {}/b.add took effect",
         class.name
     );
     for (callee, payload, end) in [

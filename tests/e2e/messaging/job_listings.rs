@@ -201,7 +201,11 @@ async fn callers_start_workflows_and_no_tasks(kind: Kind) {
     let quarantine = format!("{}/quarantine/note", class.path());
     http.put(&quarantine).send().await.expect(204);
     let cancelled = server.cli(&["work", "cancel", "--call", id.trim()]).await;
-    assert!(cancelled.err.contains("tasks go on"), "{}", cancelled.err);
+    assert!(
+        cancelled.err.contains("tasks continue"),
+        "{}",
+        cancelled.err
+    );
     assert_eq!(cancelled.ok(), "running\n");
     http.delete(&quarantine).send().await.expect(204);
     let ended = server

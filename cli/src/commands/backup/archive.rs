@@ -55,8 +55,8 @@ pub(crate) struct ArchiveArgs {
     /// Continue until the command is interrupted
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// With --follow, the pause between two times that can be restored; at each of them, writes
-    /// wait for some milliseconds
+    /// With --follow, the interval between restore points; at each restore point, writes wait for
+    /// some milliseconds
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration::parse)]
     pub(crate) interval: Duration,
 }

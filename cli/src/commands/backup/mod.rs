@@ -34,14 +34,15 @@ use crate::terminal::output;
 pub(crate) enum BackupCommand {
     /// Back up the running cluster to a directory or an object store
     ///
-    /// What an earlier backup in the location has already is not stored again. Credentials and
-    /// endpoint of an object store come from the standard environment variables, such as
-    /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_ENDPOINT_URL`.
+    /// Data that an earlier backup in the same location already has is not stored again.
+    /// Credentials and endpoint of an object store come from the standard environment variables,
+    /// such as `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_ENDPOINT_URL`.
     Create(Remote<InLocation>),
     /// Store the changes since the last backup, so that the times between backups can be restored
     ///
-    /// Each run adds one time that can be restored; --follow adds one in each interval. If there is
-    /// no backup yet, or the hosts no longer have all changes, the command creates a backup.
+    /// Each run adds a restore point, which is a time that can be restored; --follow adds a restore
+    /// point in each interval. If there is no backup yet, or the hosts no longer have all changes,
+    /// the command creates a backup.
     Archive(Remote<ArchiveArgs>),
     /// Delete the part of the archive that only earlier times need; this needs no server
     ///

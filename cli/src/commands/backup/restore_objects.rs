@@ -33,7 +33,7 @@ pub(crate) struct RestoreObjectsArgs {
     #[arg(value_name = "CLASS[/ID]")]
     pub(crate) address: Address,
 
-    /// Replace objects that exist by those of the backup
+    /// Replace existing objects with the objects in the backup
     #[arg(long)]
     pub(crate) overwrite: bool,
     #[command(flatten)]
@@ -169,7 +169,7 @@ async fn restore(
     let existing = counts.existing;
     let unchanged = Failure::Unsuccessful(
         format!("{existing} objects exist already, and were not changed"),
-        "--overwrite replaces them by those of the backup",
+        "--overwrite replaces them with the objects in the backup",
     );
     match (counts.failed, existing) {
         (0, 0) => return Ok(()),

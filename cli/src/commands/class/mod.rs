@@ -33,8 +33,8 @@ pub(crate) enum ClassCommand {
     Versions(OfClass),
     /// Delete the old versions of a class or project
     ///
-    /// A deployment does that by itself for all but the last 10. Hosts free the disk space within
-    /// about an hour.
+    /// Each deployment automatically deletes all but the last 10 versions. Hosts free the disk
+    /// space within about an hour.
     Prune(PruneArgs),
     /// Promote the canary of a class, or those of a project, to all objects
     Promote(PromoteArgs),
@@ -49,26 +49,27 @@ pub(crate) enum ClassCommand {
     /// Prints one source file, with a function for each exported method. Generate it again when the
     /// methods have changed.
     Client(ClientCodeArgs),
-    /// Bring all objects of a class to its state version, and store the initial values of new
+    /// Migrate all objects of a class to its state version, and store the initial values of new
     /// fields
     ///
-    /// Hosts upgrade objects by themselves; this command waits for each, and names those that fail.
-    /// Calls go on meanwhile. It is safe to interrupt and to repeat: an object that is up to date
-    /// is not written.
+    /// Hosts migrate objects automatically. This command waits until each object is migrated, and
+    /// names the objects whose migration fails. Calls continue meanwhile. It is safe to interrupt
+    /// and to repeat: an object that is up to date is not written.
     Upgrade(ClassUpgradeArgs),
     /// Write the objects of a class as JSON Lines
     ///
     /// With their fields, collections, state versions and expiry times, but without timers,
-    /// messages, tasks and workflows. Each object is read as of one moment, while calls go on.
+    /// messages, tasks and workflows. Each object is read as of one moment, while calls continue.
     Export(ExportArgs),
     /// Create objects of a class from JSON Lines, such as those of an export
     ///
     /// A bad line is named and skipped. It is safe to interrupt and to repeat: an object that has
     /// the same values already is not written.
     Import(ImportArgs),
-    /// Refuse writes of a class's objects and calls of methods that may write, or permit them again
+    /// Make a class read-only, so that it refuses writes and calls of writing methods, or make it
+    /// writable again
     ///
-    /// Reads, read-only methods, queries, events and backups go on. Messages, asynchronous calls
+    /// Reads, read-only methods, queries, events and backups continue. Messages, asynchronous calls
     /// and timers wait.
     ReadOnly(ReadOnlyArgs),
     /// Refuse the calls of a method or function, or permit them again

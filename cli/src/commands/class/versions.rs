@@ -83,8 +83,8 @@ pub(crate) struct PromoteArgs {
 pub(crate) struct PruneArgs {
     #[command(flatten)]
     pub(crate) of: ClassOrProject,
-    /// How many of the newest versions remain; a rollback needs 2. A version with other methods or
-    /// settings also remains for an hour after its replacement
+    /// How many of the newest versions remain; a rollback needs 2. A version whose methods or
+    /// settings differ is also kept for an hour after it was replaced
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: u32,
 }

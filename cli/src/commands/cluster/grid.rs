@@ -67,7 +67,7 @@ pub(crate) struct UpdateArgs {
     /// Replicas of each partition: 1, 3, 5 or 7
     #[arg(long, value_name = "COUNT")]
     replicas: Option<u32>,
-    /// Confirm a selector that moves it from reserved hosts to unreserved ones
+    /// Confirm a selector that moves the grid from reserved hosts to unreserved hosts
     #[arg(long, requires = "selector")]
     allow_shared: bool,
 }
@@ -76,7 +76,8 @@ pub(crate) struct UpdateArgs {
 pub(crate) struct RemoveArgs {
     /// Name of the grid
     name: GridName,
-    /// Do not wait for its atomic methods and messages, because its hosts are lost for good
+    /// Do not wait for the grid's atomic methods and messages, because its hosts are permanently
+    /// lost
     #[arg(long)]
     force: bool,
 }

@@ -30,9 +30,10 @@ pub(crate) enum ClusterCommand {
     Doctor(Remote<DoctorArgs>),
     /// Verify that the replicas of each partition have the same state
     ///
-    /// The hosts also do this by themselves. A replica that differs from the majority is rebuilt.
+    /// The hosts also run this check regularly. A replica that differs from the majority is
+    /// rebuilt.
     Verify(Remote<VerifyArgs>),
-    /// Continue a cluster with one host after most of its hosts were lost for good
+    /// Continue a cluster with one host after most of its hosts were permanently lost
     Recover(RecoverArgs),
     /// Show which operations have changed the cluster, and who requested them
     ///
@@ -44,7 +45,8 @@ pub(crate) enum ClusterCommand {
     Drain(Remote<OfHost>),
     /// Let a drained host hold partitions again
     Undrain(Remote<OfHost>),
-    /// Remove a host for good; it must be drained, or dead with all its data replicated elsewhere
+    /// Remove a host permanently; it must be drained, or dead with all its data replicated
+    /// elsewhere
     Remove(Remote<OfHost>),
     /// Split the Raft group of a partition, so that another host can lead half of the partitions
     /// that share it
@@ -56,7 +58,8 @@ pub(crate) enum ClusterCommand {
     CheckUpgrade(Remote<UpgradeArgs>),
     /// End an upgrade: turn on the formats and features of the new release
     ///
-    /// All hosts and gateways must run that release. Afterwards none can go back to an earlier one.
+    /// All hosts and gateways must run that release. Afterwards, no host or gateway can go back to
+    /// an earlier release.
     Finalize(ClientArgs),
 }
 

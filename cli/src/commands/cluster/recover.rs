@@ -53,7 +53,7 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<()> {
         });
         output::line(&output::table(["group", "term", "last entry"], rows))?;
         message::print(
-            "warning: with --discard-other-hosts, everything that only other hosts have is lost for good: their partitions, and the \
+            "warning: with --discard-other-hosts, everything that only other hosts have is permanently lost: their partitions, and the \
              last writes\nhint: first try to start the other hosts; of several disks, choose the one with the most partitions, and \
              then with the highest terms and entries",
         );

@@ -31,8 +31,8 @@ pub(crate) struct VerifyArgs {
     /// Wait up to this time for the results; large partitions take longer
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration::parse)]
     pub(crate) timeout: Duration,
-    /// If no majority of the partition's replicas has the same state, replace the others by that of
-    /// this host
+    /// If no majority of the partition's replicas has the same state, replace the state of the
+    /// other replicas with the state of this host
     #[arg(long, value_name = "HOST", requires = "partition")]
     pub(crate) trust: Option<String>,
     /// The partition that `--trust` is about, such as `default/3`, or `catalog`

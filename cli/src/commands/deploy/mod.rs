@@ -64,7 +64,7 @@ pub(crate) struct DeployArgs {
     pub(crate) class: Option<ClassName>,
     /// The manifest [default: oprc.toml in the current directory, if it exists]
     ///
-    /// Without a manifest, a deployed class keeps the settings of its last one.
+    /// Without a manifest, a deployed class keeps the settings of its last manifest.
     #[arg(long, value_name = "FILE")]
     pub(crate) manifest: Option<PathBuf>,
     /// Deploy the files as they are, such as those of an earlier step of a pipeline
@@ -75,8 +75,8 @@ pub(crate) struct DeployArgs {
     pub(crate) no_build: bool,
     /// Deploy even if this breaks callers of the running version
     ///
-    /// That includes a method that is no longer atomic. Also compiles a component again that the
-    /// server refused before.
+    /// A method that is no longer atomic counts as such a change. The flag also makes the server
+    /// compile a component again that it has refused before.
     #[arg(long)]
     pub(crate) force: bool,
     /// Deploy even if the stored values of this field are lost or misread; can be repeated
@@ -88,7 +88,8 @@ pub(crate) struct DeployArgs {
     /// Deploy even if the new code would reject waiting timers or messages
     #[arg(long)]
     pub(crate) fail_messages: bool,
-    /// On a terminal, confirm a deployment that cannot be rolled back; elsewhere it gets a warning
+    /// Do not ask before a deployment that cannot be rolled back; without a terminal, such a
+    /// deployment only prints a warning
     #[arg(long, short)]
     pub(crate) yes: bool,
     /// Deploy as a canary for this percentage of the class's objects, 1 to 99; repeat with another

@@ -31,7 +31,7 @@ pub(crate) struct GetArgs {
     pub(crate) address: ObjectAddress,
     /// Print only this field, as the bytes that are stored
     pub(crate) field: Option<FieldKey>,
-    /// Consistency of the read [default: that of the gateway]
+    /// Consistency of the read [default: the gateway's default]
     #[arg(long, value_name = "CONSISTENCY")]
     pub(crate) consistency: Option<Consistency>,
     /// Show the object as of this time, such as 2026-12-01T14:05:00Z or '10m ago'; this needs

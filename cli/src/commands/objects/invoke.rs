@@ -43,10 +43,10 @@ pub(crate) struct InvokeArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) timeout: Option<Duration>,
     /// Return at once and print the id of the call, for `oprc work show --call`. The call of a
-    /// workflow always does
+    /// workflow is always asynchronous
     #[arg(long = "async", conflicts_with = "consistency")]
     pub(crate) asynchronous: bool,
-    /// Consistency of a read-only method's reads [default: that of the gateway]
+    /// Consistency of a read-only method's reads [default: the gateway's default]
     #[arg(long, value_name = "CONSISTENCY")]
     pub(crate) consistency: Option<Consistency>,
 }

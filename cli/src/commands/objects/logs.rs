@@ -20,7 +20,7 @@ use crate::terminal::output;
 /// `oprc logs`.
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// The class [default: those of oprc.toml in the current directory, or else all]
+    /// The class [default: the classes of oprc.toml in the current directory, or else all]
     class: Option<ClassName>,
     /// Only the output of this object's methods
     #[arg(long, value_name = "ID", requires = "class")]

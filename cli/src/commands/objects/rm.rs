@@ -13,8 +13,8 @@ use crate::terminal::output;
 /// `oprc rm`.
 #[derive(Debug, Args)]
 pub(crate) struct RmArgs {
-    /// An object, or a class; the objects of a removed class are back when the class is deployed
-    /// again
+    /// An object, or a class; the objects of a removed class are kept, and are available when the
+    /// class is deployed again
     #[arg(value_name = "CLASS[/ID]")]
     pub(crate) address: Address,
     /// Remove only this field of the object

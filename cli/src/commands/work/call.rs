@@ -54,7 +54,10 @@ pub(super) async fn show(client: &Client, id: &str, wait: Option<Duration>) -> R
 pub(super) async fn cancel(client: &Client, id: &str) -> Result<()> {
     let text = |call: InvocationDocument| {
         if call.workflow.is_some() {
-            client.note("note: the workflow is cancelled; its calls and tasks go on, and its next wait fails");
+            client.note(
+                "note: the workflow is cancelled; its calls and tasks continue, and its \
+                         next wait fails",
+            );
         } else if call.state == "failed" && call.attempts.is_some() {
             client.note("note: it remains a dead letter; see `oprc work ls CLASS`");
         }

@@ -20,8 +20,8 @@ use crate::terminal::output::counted;
 pub(crate) enum WorkCommand {
     /// List unfinished and failed work, with its last error and its next attempt
     ///
-    /// Timers and turns are listed only for an object. So are the stored outcomes of calls, with
-    /// `--kind call --state done,failed`.
+    /// Timers and turns are listed only if you name an object. To list the stored outcomes of an
+    /// object's calls, add `--kind call --state done,failed`.
     Ls {
         /// An object or a class [default: the classes of oprc.toml in the current directory, or
         /// else all]
@@ -42,21 +42,25 @@ pub(crate) enum WorkCommand {
     Cancel {
         #[command(flatten)]
         item: OneItem,
-        /// End a workflow without compensation, or release a lock although its effects stand
+        /// End a workflow without compensation, or release a lock although the calls of its turn
+        /// stay committed
         #[arg(long, conflicts_with = "call")]
         force: bool,
     },
-    /// Continue paused work, skip back-offs, and deliver dead letters again
+    /// Continue paused work, skip the remaining backoff, and deliver dead letters again
     ///
-    /// The dead letter of a released lock is retried only by its id, and then repeats its effects.
-    /// So is that of a signal, which then goes to the workflows that its object has.
+    /// Two kinds of dead letters are retried only if you give their ids. The dead letter of a
+    /// released lock repeats the effects of its turn. The dead letter of a signal goes to the
+    /// workflows that its object has now.
     Retry {
         #[command(flatten)]
         items: Items,
-        /// Continue a lock with the newest code of the class, not the code that began its turn
+        /// Replay the turn that holds a lock with the newest code of the class, instead of the code
+        /// that began the turn
         #[arg(long)]
         latest: bool,
-        /// Let a lock make calls again whose outcomes the called objects no longer store
+        /// Let the turn that holds a lock repeat its calls if the called objects no longer store
+        /// their outcomes
         #[arg(long)]
         repeat_calls: bool,
     },

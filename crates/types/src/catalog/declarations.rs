@@ -243,8 +243,12 @@ fn check_single_marks(settings: &ClassSettings) -> Result<(), Problem> {
     for (mark, names) in lists {
         for name in names {
             if let Some(other) = marks.insert(name, mark) {
-                return Err(invalid(format!("`{name}` is both {other} and {mark}"))
-                    .hint("the marks in the source add to the lists in the manifest; remove one"));
+                return Err(
+                    invalid(format!("`{name}` is both {other} and {mark}")).hint(
+                        "the annotations in the source add to the lists in the manifest; remove \
+                           the annotation or the entry",
+                    ),
+                );
             }
         }
     }

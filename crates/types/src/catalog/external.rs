@@ -31,7 +31,7 @@ impl ClassSettings {
                 return Err(conflict(name, &reason, hint));
             }
             if is_same(AUTHORIZE) || name == HTTP_HANDLER_METHOD || name.starts_with("oprc.") {
-                let reason = "its name is that of a hook, which only a component can have";
+                let reason = "it has the name of a hook, which only a component can have";
                 return Err(conflict(name, reason, "rename it"));
             }
 

@@ -96,13 +96,13 @@ impl ClassSettings {
             } else if self.is_private(name) {
                 "it is private"
             } else if [AUTHORIZE, CONNECT_METHOD, UPGRADE_METHOD].contains(&name.as_str()) {
-                "its name is that of a hook, which only the host calls"
+                "it has the name of a hook, which only the host calls"
             } else {
                 continue;
             };
             let detail = format!("`{name}` cannot be public: {reason}");
-            let hint =
-                "remove its mark or its entry in [class.allow], and give clients another method";
+            let hint = "remove its annotation or its entry in [class.allow], and give clients another \
+                 method";
             return Err(Problem::new(Code::InvalidComponent, detail).hint(hint));
         }
         Ok(())
@@ -133,7 +133,7 @@ fn is_in(names: &[String], name: &str) -> bool {
 /// How the owner of a class adds one of the [`super::PublicOptions`] to a method.
 fn remedy(class: &ClassName, method: &str, option: &str) -> String {
     format!(
-        "the owner of {class} can add `{option}` to the public mark of {method}, or list it in \
+        "the owner of {class} can add `{option}` to the annotation @public of {method}, or list it in \
          `{option}` of [class.allow]"
     )
 }

@@ -132,7 +132,7 @@ impl DeclaredState {
             Err(condition.compares_list(field))
         } else {
             Err(mismatch(&format!("never has the {noun} {value}"))
-                .hint("pass a value of the declared type: 5 is a number, and \"5\" is a text"))
+                .hint("pass a value of the declared type: 5 is a number, and \"5\" is a string"))
         }
     }
 
@@ -144,7 +144,7 @@ impl DeclaredState {
             return Ok(());
         }
         let detail = format!("{path} has the type {}, which has no words", types.text());
-        Err(invalid(detail).hint("search a text, or a list of texts"))
+        Err(invalid(detail).hint("search a field that is a string, or a list of strings"))
     }
 
     fn check_order(&self, path: &str) -> Result<(), Problem> {

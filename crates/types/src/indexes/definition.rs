@@ -107,7 +107,7 @@ impl Index {
             if words::indexed(content.unwrap_or_default(), field.pointer()).is_none() {
                 let detail = format!(
                     "{} is too long for the index {}: a searched field may have \
-                     {INDEXED_VALUE_BYTES_MAX} bytes, and {INDEX_BEGINNINGS_MAX} distinct beginnings of words",
+                     {INDEXED_VALUE_BYTES_MAX} bytes, and {INDEX_BEGINNINGS_MAX} distinct prefixes of words",
                     field.path, self.name
                 );
                 let hint = "search a shorter copy of the text, or make each part an object";
@@ -212,7 +212,7 @@ fn check_words(index: &Index) -> Result<(), String> {
         return Ok(());
     }
     Err(
-        "`words` can only list texts that are in `fields` too, each once and without a sign"
+        "`words` can only list string fields that are in `fields` too, each once and without a sign"
             .to_owned(),
     )
 }
@@ -382,7 +382,11 @@ mod tests {
         let fields = indexes[0].parsed_fields();
         assert!(fields.map(|field| field.is_words).eq([false, true]));
         for wrong in ["words = [\"x\"]", "words = [\"n\"]\ntimes = [\"n\"]"] {
-            assert!(index(wrong).unwrap_err().contains("can only list texts"));
+            assert!(
+                index(wrong)
+                    .unwrap_err()
+                    .contains("can only list string fields")
+            );
         }
     }
 

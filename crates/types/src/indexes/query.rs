@@ -55,9 +55,9 @@ impl Condition {
         let condition = checked_condition(field, operator, json)?;
         let is_text = matches!(Scalar::of_field(json.as_bytes(), ""), Scalar::Text(_));
         let fault = if serde_json::from_str::<IgnoredAny>(json).is_err() {
-            "a value that is not JSON; a text needs quotes"
+            "a value that is not JSON; a string needs quotes"
         } else if operator == ConditionOperator::Prefix && !is_text {
-            "a prefix that is not a text"
+            "a prefix that is not a string"
         } else if operator == ConditionOperator::Search && !is_text {
             "words that are not a text"
         } else {
@@ -140,7 +140,7 @@ fn checked_condition(
         let problem = impossible(format!("the condition for {field} has {fault}"));
         match operator {
             ConditionOperator::Search => {
-                problem.hint("search for the first 64 characters of a text")
+                problem.hint("search for the first 64 characters of a string")
             }
             _ => problem,
         }
@@ -172,7 +172,7 @@ fn check_value(written: &str, scalar: &Scalar<'_>) -> Result<(), String> {
         Scalar::List(_) | Scalar::Record => Err(
             "a list or a record; compare one member, or look for one element with `has`".to_owned(),
         ),
-        Scalar::Null if written.trim() != "null" => Err("a text that is not Unicode".to_owned()),
+        Scalar::Null if written.trim() != "null" => Err("a string that is not Unicode".to_owned()),
         Scalar::Number(number) if exponent_digits(number) > EXPONENT_DIGITS_MAX => Err(format!(
             "an exponent of more than {EXPONENT_DIGITS_MAX} digits"
         )),

@@ -150,8 +150,10 @@ fn parse(body: &[u8]) -> Result<BTreeMap<String, Option<String>>> {
     let changes: BTreeMap<_, _> = serde_json::from_slice(body).map_err(|error| {
         // the parser's message can contain a secret
         let at = format!("line {}, column {}", error.line(), error.column());
-        ApiError::invalid(format!("the request body is not an object of texts: {at}"))
-            .hint("send {\"NAME\": \"value\", ...}; null removes a name")
+        ApiError::invalid(format!(
+            "the request body is not an object of strings: {at}"
+        ))
+        .hint("send {\"NAME\": \"value\", ...}; null removes a name")
     })?;
     if changes.len() > ENTRIES_MAX {
         let detail = format!("the request changes more than {ENTRIES_MAX} names");

@@ -241,7 +241,7 @@ fn parse_classes(patterns: &[String]) -> Result<ClassPatterns> {
     let parse = |text: &String| {
         ClassPattern::parse(text).ok_or_else(|| {
             ApiError::invalid(format!("{:?} is not a pattern of classes", excerpt(text)))
-                .hint("use the name of a class, or the beginning of names followed by *")
+                .hint("use the name of a class, or a prefix of names followed by *")
         })
     };
     let parsed: Vec<_> = patterns.iter().map(parse).collect::<Result<_>>()?;

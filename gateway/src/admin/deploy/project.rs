@@ -139,7 +139,8 @@ pub(crate) async fn roll_back(
             return Err(ApiError::invalid(detail));
         }
         if to.is_some() && classes.len() > 1 {
-            let detail = "member to is only for a single class: each has its own version numbers";
+            let detail = "the member `to` is only for a single class, because each class has its \
+                          own version numbers";
             return Err(ApiError::invalid(detail).hint("name one class, or omit to"));
         }
         redeploy(&context, op).await.map(respond)

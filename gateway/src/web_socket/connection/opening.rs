@@ -93,7 +93,7 @@ fn check_client(context: &Context, name: &ClassName, class: &Class) -> Result<()
     if context.caller.visitor().is_some() {
         let detail = "a connection needs a user, and the request has no credentials";
         return Err(ApiError::new(Code::Unauthenticated, detail)
-            .hint("sign in, or subscribe to a live method with the mark for visitors"));
+            .hint("sign in, or subscribe to a live method that is open to visitors"));
     }
     if !settings.has_authorize && context.caller.is_user(name) {
         return Err(admits_no_users(name.as_str()).into());

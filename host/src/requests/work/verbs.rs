@@ -197,7 +197,7 @@ async fn cancel(selection: &Selection<'_>, item: &Item, force: bool) -> Result<b
                 .await;
         }
         Record::Lock if !force => {
-            let detail = "a released turn loses its own writes, but what it has called stands";
+            let detail = "a released turn loses its own writes, but its calls stay committed";
             let hint = "check its effects with `oprc work show`; then cancel it with `--force`";
             return Err(Problem::not_run(Code::Conflict, detail).hint(hint));
         }

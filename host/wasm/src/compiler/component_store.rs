@@ -284,7 +284,7 @@ impl ComponentStore {
         }
         if uploads.len() >= uploads_max {
             let detail =
-                "the uploader has its share of the component uploads in progress on this host";
+                "the uploader has reached its quota of concurrent component uploads on this host";
             return Err(Problem::new(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
         }
         drop(uploads);

@@ -329,7 +329,7 @@ fn unsupported_type(name: &str, error: &UnsupportedType) -> Problem {
         UnsupportedType::Kind("a stream" | "a future") => {
             "a call passes whole values: use a list or the value itself, or stream with an HTTP handler"
         }
-        _ => "use types with a JSON form, such as numbers, texts, lists and records",
+        _ => "use types with a JSON form, such as numbers, strings, lists and records",
     };
     invalid(format!("the function `{name}` takes or returns {error}")).hint(hint)
 }

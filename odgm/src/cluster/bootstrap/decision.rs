@@ -64,7 +64,7 @@ pub(super) fn decide(me: &Greeting, others: &[Greeting]) -> BootstrapDecision {
     }
     if me.founder != 0 && me.founder != me.node {
         let founder = NodeId(me.founder);
-        return BootstrapDecision::Wait(format!("host {founder} is founding the cluster"));
+        return BootstrapDecision::Wait(format!("host {founder} is bootstrapping the cluster"));
     }
     let candidates: Vec<&Greeting> = others.iter().filter(|other| other.expect > 0).collect();
     if let Some(lower) = candidates
@@ -97,7 +97,11 @@ pub(super) fn decide(me: &Greeting, others: &[Greeting]) -> BootstrapDecision {
         .map(|other| other.node)
         .collect();
     if available.is_empty() {
-        return BootstrapDecision::Wait("reachable hosts have voted for another founder".into());
+        return BootstrapDecision::Wait(
+            "reachable hosts have voted for another host to bootstrap \
+                                        the cluster"
+                .into(),
+        );
     }
     BootstrapDecision::RequestVotes(available)
 }

@@ -172,7 +172,7 @@ impl Bootstrap {
             return self.identity.found_cluster(random_id());
         }
         let founder = NodeId(greeting.founder);
-        let detail = format!("this host has voted to found a cluster with host {founder}");
+        let detail = format!("this host has voted to bootstrap a cluster with host {founder}");
         let hint =
             "start it with the same --bootstrap-expect as before, or with an empty data directory";
         Err(OdgmError::Catalog(
@@ -248,7 +248,8 @@ impl Bootstrap {
             }
             self.check_running()?;
             log.log(
-                "no other host of the cluster has replied yet; if all are lost for good, see `oprc cluster recover`"
+                "no other host of the cluster has replied yet; if all are permanently lost, see \
+                 `oprc cluster recover`"
                     .into(),
             );
             tokio::time::sleep(ROUND).await;
@@ -397,7 +398,8 @@ impl Bootstrap {
                         && self.may_serve_unconfirmed(&replies).await
                     {
                         tracing::warn!(
-                            "the catalog has no majority: this host serves by its own copy"
+                            "the catalog has no majority: this host uses its own copy of the \
+                             catalog"
                         );
                         partitions.set_catalog_current();
                     }

@@ -152,7 +152,8 @@ pub(crate) fn settle_purged(
     }
 
     // The text becomes part of the state, so all builds must have the same one.
-    let detail = "the class was purged during the turn; what the turn did in other objects stands";
+    let detail = "the class was purged during the turn; what the turn did in other objects stays \
+                  committed";
     let dead = SettleMessage {
         key,
         action: SettleAction::Dead as i32,

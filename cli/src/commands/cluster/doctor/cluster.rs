@@ -124,7 +124,8 @@ fn host(host: &HostDocument, leaving: Severity) -> Option<Finding> {
             error(format!(": {reason}")).remedy(format!("{start}. Then {replace}"))
         }
         _ => {
-            let start = "wait if it is restarting, or start it again. If its disk is lost for good";
+            let start = "wait if it is restarting, or start it again. If its disk is permanently \
+                         lost";
             error(format!(" does not respond ({state})")).remedy(format!("{start}: {replace}"))
         }
     })
@@ -150,9 +151,11 @@ pub(super) fn partition_errors(cluster: &ClusterDocument) -> Vec<Finding> {
         // A recovery keeps one host, and so would also discard the hosts of grids that work.
         let has_selectors = cluster.grids.iter().any(|grid| !grid.selector.is_empty());
         let remedy = if has_selectors && cluster.catalog.leader.is_some() {
-            "start the lost hosts again. If those of a grid are lost for good: purge its classes, oprc cluster grid remove GRID --force, and restore its objects from a backup"
+            "start the lost hosts again. If the hosts of a grid are permanently lost: purge its \
+             classes, oprc cluster grid remove GRID --force, and restore its objects from a backup"
         } else {
-            "start the lost hosts again. If most of them are lost for good: oprc cluster recover --data-dir DIR on one that is left"
+            "start the lost hosts again. If most of them are permanently lost: oprc cluster \
+             recover --data-dir DIR on one that is left"
         };
         let detail = format!("without a leader: {}", leaderless.join(", "));
         findings.push(Finding::error(PARTITIONS, detail).remedy(remedy));

@@ -177,8 +177,8 @@ async fn page_that_the_build_command_does_not_build_is_checked(server: Server) {
 async fn rust_build_without_overflow_checks_is_reported(server: Server) {
     let profile = "[profile.release]\noverflow-checks = true";
     for (component, manifest, is_reported) in [
-        (guests::counter(), "shop/Cargo.toml", true),
-        (guests::counter(), "Cargo.toml", false),
+        (guests::prober(), "shop/Cargo.toml", true),
+        (guests::prober(), "Cargo.toml", false),
         (guests::saga(), "shop/Cargo.toml", false),
     ] {
         let project = Project::new(&server, &format!("component = '{CARGO_OUTPUT}'"));

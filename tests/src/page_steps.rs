@@ -15,7 +15,11 @@
 //! - `...` in an output stands for any text, such as a path or an age;
 //! - a command without an output may print anything;
 //! - a command must succeed, unless its output begins with `error:`.
+//!
+//! A page can have alternatives, such as the same code in several languages. Each is a section from
+//! a line `<details><summary>NAME</summary>` to a line `</details>`; see [`variants`].
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 /// A command on a page.
@@ -52,6 +56,34 @@ pub fn steps(page: &str) -> Vec<Step> {
         }
     }
     steps
+}
+
+/// For each name of an alternative on the page, that name and the text without the sections of the
+/// other alternatives. The result is ordered by name, and is empty for a page without alternatives.
+pub fn variants(page: &str) -> Vec<(&str, String)> {
+    let names: BTreeSet<_> = page.lines().filter_map(alternative).collect();
+    let text_of = |name: &str| {
+        let mut is_other = false;
+        let lines = page.lines().filter(|line| {
+            if let Some(section) = alternative(line) {
+                is_other = section != name;
+            } else if *line == "</details>" {
+                is_other = false;
+            }
+            !is_other
+        });
+        lines.collect::<Vec<_>>().join("\n")
+    };
+    names
+        .into_iter()
+        .map(|name| (name, text_of(name)))
+        .collect()
+}
+
+/// The name of the alternative that begins with this line.
+fn alternative(line: &str) -> Option<&str> {
+    line.strip_prefix("<details><summary>")?
+        .strip_suffix("</summary>")
 }
 
 fn block_steps(kind: &str, lines: &[&str]) -> Vec<Step> {
@@ -102,6 +134,20 @@ mod tests {
             output: "x\n\ny\n".into(),
         };
         assert_eq!(steps(page), [first, Step::new("b")]);
+    }
+
+    #[test]
+    fn variant_has_the_common_steps_and_those_of_its_own_sections() {
+        let page = "<!-- test: first -->\n\
+            <details><summary>B</summary>\n<!-- test: b -->\n</details>\n\
+            <details><summary>A</summary>\n<!-- test: a -->\n</details>\n\
+            <!-- test: last -->\n";
+        let found: Vec<_> = variants(page)
+            .into_iter()
+            .map(|(name, text)| (name, steps(&text)))
+            .collect();
+        let with = |own| ["first", own, "last"].map(Step::new).into();
+        assert_eq!(found, [("A", with("a")), ("B", with("b"))]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! The tests find the pages by themselves. To run one page:
 //! `OPRC_TEST_PAGE=docs/build/http.md scripts/test --all --test e2e guide_commands`.
+//! A page with alternatives counts as one page for each, such as `docs/start/tutorial.md#Rust`.
 //!
 //! Most pages assume a server with some classes. Their hidden commands create these with the
 //! functions of `guide_commands.sh`. Commands that need other machines or systemd do not run;
@@ -10,7 +11,7 @@
 use std::path::Path;
 use std::{env, fs};
 
-use oprc_tests::page_steps::{Step, steps};
+use oprc_tests::page_steps::{Step, steps, variants};
 use oprc_tests::{guests, root};
 
 use crate::documentation::documented_commands::{Network, Session};
@@ -122,20 +123,34 @@ struct Page {
 
 impl Page {
     fn all() -> Vec<Self> {
-        let mut pages = vec![Self::read("start", "README.md".to_owned())];
+        let mut pages = Self::read("start", "README.md".to_owned());
+        pages.extend(Self::read(
+            "build",
+            "docs/reference/experimental.md".to_owned(),
+        ));
         for part in PARTS {
             for file in fs::read_dir(root().join("docs").join(part)).unwrap() {
                 let name = file.unwrap().file_name();
-                pages.push(Self::read(part, format!("docs/{part}/{}", name.display())));
+                pages.extend(Self::read(part, format!("docs/{part}/{}", name.display())));
             }
         }
         pages.retain(|page| !steps(&page.text).is_empty());
         pages
     }
 
-    fn read(part: &'static str, path: String) -> Self {
+    /// One page for each alternative in the file, or a single page if the file has none.
+    fn read(part: &'static str, path: String) -> Vec<Self> {
         let text = fs::read_to_string(root().join(&path)).unwrap();
-        Self { part, path, text }
+        let variants = variants(&text);
+        if variants.is_empty() {
+            return vec![Self { part, path, text }];
+        }
+        let page = |(name, text)| Self {
+            part,
+            path: format!("{path}#{name}"),
+            text,
+        };
+        variants.into_iter().map(page).collect()
     }
 
     /// The first package manager that the page runs.

@@ -22,13 +22,13 @@ macro_rules! pages {
 }
 
 pages! {
-    readme: "README.md" with Npm,
-    workers: "docs/build/workers.md" with Pip,
+    readme: "README.md" with Cargo,
     workflows: "docs/build/workflows.md" with Npm,
+    workers: "docs/reference/experimental.md" with Pip,
     cargo_component: "docs/start/cargo-component.md" with Cargo,
-    python: "docs/start/python.md" with Pip,
-    rust: "docs/start/rust.md" with Cargo,
-    typescript: "docs/start/typescript.md" with Npm,
+    python: "docs/start/tutorial.md#Python" with Pip,
+    rust: "docs/start/tutorial.md#Rust" with Cargo,
+    typescript: "docs/start/tutorial.md#TypeScript" with Npm,
     web_application: "docs/start/web-application.md" with Npm,
 }
 

@@ -1,5 +1,5 @@
 //! Runs external functions and tasks on workers: processes that have joined the mesh.
-//! `docs/reference/worker-protocol.md` is the contract, and [`protocol`] has its documents.
+//! `host/src/workers/README.md` is the contract, and [`protocol`] has its documents.
 //!
 //! | A run is | until | and then |
 //! | --- | --- | --- |

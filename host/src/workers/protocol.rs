@@ -1,4 +1,4 @@
-//! The keys and JSON documents of `docs/reference/worker-protocol.md`. Pure.
+//! The keys and JSON documents of `host/src/workers/README.md`. Pure.
 //!
 //! Values stay JSON text, so that no number loses digits on its way.
 

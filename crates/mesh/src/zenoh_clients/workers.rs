@@ -1,4 +1,4 @@
-//! Finds workers, and tells them of waiting runs; see `docs/reference/worker-protocol.md`.
+//! Finds workers, and tells them of waiting runs; see `host/src/workers/README.md`.
 
 use std::collections::BTreeSet;
 

@@ -48,6 +48,8 @@ interface PassOptions {
    */
   nodePackages: Set<string>;
   usesPromises?: boolean;
+  /** The code of each module that has remained in the first pass. */
+  used?: Record<string, string>;
   /** Whether the first pass has found code that is neither the project's nor the SDK's. */
   hasPackages?: boolean;
   /** Undefined if the project has no workflows. */
@@ -200,7 +202,8 @@ function plugin(options: PassOptions): Plugin {
         if (!isOwn(id)) return null;
         // The positions of the compiler do not count a byte order mark.
         const typed = inserted(code.replace(/^\uFEFF/, ""), stepTypes?.get(id) ?? []);
-        const observed = usesPromises ? instrumented(typed, shown(id), Boolean(stepTypes)) : typed;
+        const facts = { hasWorkflows: Boolean(stepTypes), used: options.used?.[id] ?? "" };
+        const observed = usesPromises ? instrumented(typed, shown(id), facts) : typed;
         // all three keep the numbers of the lines, so the source map remains right
         return { code: withRegistrations(observed, id, classes), map: null };
       },
@@ -366,7 +369,11 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   );
   prelude.push(...intlModules(code, codeOf(isOwn)));
   const hasPackages = draft.some(([id]) => !isSdk(id) && !isOwn(id));
-  const chunk = await pass({ ...options, prelude, usesPromises, hasPackages, stepTypes }, "hidden");
+  const used = Object.fromEntries(draft);
+  const chunk = await pass(
+    { ...options, prelude, usesPromises, used, hasPackages, stepTypes },
+    "hidden",
+  );
   const named = withCallees(partsOf(chunk, !hasPackages));
   const table = sourceTable(chunk.map!, named.callees);
   return {

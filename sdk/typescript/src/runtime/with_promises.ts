@@ -4,7 +4,7 @@
 // `bin/instrument.ts` passes the promises of the project's own code to `watch` and `awaited`.
 import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
 
-import { phase } from "../host.js";
+import { host, phase } from "../host.js";
 import { isHandled, noteDiscarded, noteSubscription, observe } from "../workflow/promises.js";
 import { callOrFail, fail } from "./failure.js";
 import { awaitedAt, located, nameCallee, type Frame } from "./stack.js";
@@ -15,10 +15,16 @@ type Place = [file: string, line: number, name: string];
 interface Watched {
   frame: Frame;
   error?: unknown;
+  /** Whether its work only releases something, so that the end of the call can cancel it. */
+  isClosing?: boolean;
 }
 
 /** The watched promises that are not fulfilled. */
 const watched = new Map<Promise<unknown>, Watched>();
+/** The timers whose callbacks are work of the method, with the places that have set them. */
+const timers = new Map<{ isPending?: boolean }, Frame>();
+/** True in an HTTP handler, whose response has been sent when its unfinished work is cancelled. */
+let mayCancelWork = false;
 /** Called when a watched promise is rejected. */
 let onRejection: (() => void) | undefined;
 /** A promise for each request that has no response yet. */
@@ -69,7 +75,7 @@ export async function whenIdle(proceed: () => boolean): Promise<void> {
   readable.drop();
 }
 
-/** Returns `value`. If it is a promise that is rejected and never handled, the method fails. */
+/** Returns `value`. If it is a promise that is neither handled nor fulfilled, the method fails. */
 export function watch(value: unknown, file: string, line: number, name: string): unknown {
   if (
     !(value instanceof NativePromise) ||
@@ -78,7 +84,14 @@ export function watch(value: unknown, file: string, line: number, name: string):
   ) {
     return value;
   }
-  const entry: Watched = { frame: { file, line, name, isOwn: true } };
+  const frame = { file, line, name, isOwn: true };
+  const known = watched.get(value);
+  // The caller that drops a promise is a better place to report than the function that returns it.
+  if (known) {
+    known.frame = frame;
+    return value;
+  }
+  const entry: Watched = { frame };
   watched.set(value, entry);
   observe(
     value,
@@ -91,25 +104,48 @@ export function watch(value: unknown, file: string, line: number, name: string):
   return value;
 }
 
-/** Watches the results of an `async` function whose caller may ignore them, as `forEach` does. */
-export const watchCalls = (callback: (...args: unknown[]) => unknown, ...place: Place) =>
-  new Proxy(callback, { apply: (...call) => watch(Reflect.apply(...call), ...place) });
+/** Watches the results of an `async` function, because any caller may ignore them. */
+export function watchCalls(callback: (...args: unknown[]) => unknown, ...place: Place): unknown {
+  if (typeof callback !== "function") return callback;
+  // As an argument, a function does not get the name of its variable.
+  if (!callback.name) Reflect.defineProperty(callback, "name", { value: place[2] });
+  return new Proxy(callback, {
+    // What the top level of a module starts is no work of a method.
+    apply: (...call) =>
+      phase.isBuild ? Reflect.apply(...call) : watch(Reflect.apply(...call), ...place),
+  });
+}
+
+/** Returns `timer`. If it is still pending when the method returns, the method fails. */
+export function watchTimer(timer: object, file: string, line: number, name: string): unknown {
+  timers.set(Object(timer), { file, line, name, isOwn: true });
+  return timer;
+}
 
 /** Like `watch`, for a value that the code does not keep. It can be the result of a `map`. */
 export function discard(value: unknown, file: string, line: number, name: string): unknown {
   if (typeof value !== "object") return value;
-  if (!phase.isWorkflow) return watch(value, file, line, name);
+  if (!Array.isArray(value) && !(value instanceof NativePromise)) return value;
   for (const item of Array.isArray(value) ? value : [value]) {
     if (!(item instanceof NativePromise)) continue;
-    noteDiscarded(item);
+    if (phase.isWorkflow) noteDiscarded(item);
     watch(item, file, line, name);
   }
   return value;
 }
 
+/** Like `discard`, for a call such as `client.end()`, which need not finish. */
+export function discardClosing(value: unknown, file: string, line: number, name: string): unknown {
+  if (typeof value !== "object") return value;
+  const isOfAsyncFunction = watched.has(value as Promise<unknown>);
+  const entry = watched.get(discard(value, file, line, name) as Promise<unknown>);
+  if (entry && !isOfAsyncFunction) entry.isClosing = true;
+  return value;
+}
+
 /** Passes the results of the callback of a `forEach` to `discard`. */
 export function discardResults(callback: unknown, ...place: Place): unknown {
-  if (!phase.isWorkflow || typeof callback !== "function") return callback;
+  if (typeof callback !== "function") return callback;
   return new Proxy(callback, { apply: (...call) => discard(Reflect.apply(...call), ...place) });
 }
 
@@ -158,9 +194,34 @@ export function failOnRejections(): void {
   onRejection();
 }
 
+/** From now on, work that is unfinished at the end of the call is cancelled with a warning. */
+export function allowUnfinishedWork(): void {
+  mayCancelWork = true;
+}
+
+function reportUnfinished(frame: Frame, problem: string, remedy: string): void {
+  // A workflow has rules of its own, and cancels the losers of its races.
+  if (mayCancelWork || phase.isWorkflow) {
+    console.warn(located(`${problem}, so that is cancelled`, [frame]));
+    return;
+  }
+  host("context").abort("misuse", located(`${problem}; ${remedy}`, [frame]), "");
+}
+
+function reportPendingTimers(): void {
+  for (const [timer, frame] of timers) {
+    if (!timer.isPending) continue;
+    reportUnfinished(
+      frame,
+      "the method has returned before the callback of a setTimeout or setInterval",
+      "await the delay, clear it, or use timer() of oprc-sdk, which outlives the call",
+    );
+  }
+}
+
 /**
  * Lets the work that the method has not awaited go on, until it ends or waits for something other
- * than a response.
+ * than a response. Fails if that work is rejected or unfinished then.
  */
 async function finishUnhandled(): Promise<void> {
   await wait(0);
@@ -168,10 +229,13 @@ async function finishUnhandled(): Promise<void> {
     await NativePromise.race(requests);
     await wait(0);
   }
-  for (const entry of unhandled()) {
-    if ("error" in entry) failWith(entry);
-    console.warn(
-      located("the method has returned, so work that it did not await is cancelled", [entry.frame]),
+  const rejected = unhandled().find((entry) => "error" in entry);
+  if (rejected) failWith(rejected);
+  for (const { frame } of unhandled().filter(({ isClosing }) => !isClosing)) {
+    reportUnfinished(
+      frame,
+      "the method has returned before work that it did not await",
+      "await the promise, or start a task, which outlives the call",
     );
   }
 }
@@ -186,6 +250,7 @@ export async function complete<T>(
   try {
     result = await method();
     if (watched.size > 0 && unhandled().length > 0) await finishUnhandled();
+    if (timers.size > 0) reportPendingTimers();
   } catch (error) {
     return onError(error);
   }

@@ -16,7 +16,7 @@ import { shown } from "../errors.js";
 import { host } from "../host.js";
 import { fail } from "../runtime/failure.js";
 import { missing } from "../runtime/missing.js";
-import { complete, failOnRejections } from "../runtime/with_promises.js";
+import { allowUnfinishedWork, complete, failOnRejections } from "../runtime/with_promises.js";
 import { forEachChunk, takeContent, type Content } from "./body.js";
 import { AbortController, type AbortSignal } from "./events.js";
 import { METHODS_WITHOUT_BODY, Request, RequestLine } from "./request.js";
@@ -80,6 +80,7 @@ const executionContext = {
 export function httpHandler(find: FindApplication) {
   const handle = (incoming: http.Request) =>
     new Promise<http.Response>((sendHead) => {
+      allowUnfinishedWork();
       complete(
         () => serve(find, incoming, sendHead),
         () => exit({ tag: "ok" }),

@@ -39,6 +39,11 @@ class Timeout {
     schedule(this);
   }
 
+  /** Whether its callback is still to run. */
+  get isPending() {
+    return queue.includes(this);
+  }
+
   refresh() {
     clearTimeout(this);
     schedule(this);

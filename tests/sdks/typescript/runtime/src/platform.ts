@@ -10,6 +10,35 @@ async function greet(user?: { name: string }) {
   return user!.name; // line: greet
 }
 
+const greetByArrow = async () => await greet();
+/** Drops the results of a callback, as `each` of lodash does. */
+const each = (callback: () => unknown) => Array.from([undefined], callback).length;
+const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+class Greeter {
+  count = 0;
+
+  async greet() {
+    await greet();
+  }
+
+  bound() {
+    each(this.greet.bind(this));
+  }
+
+  unbound() {
+    [1].forEach(this.greet, this);
+  }
+
+  tested() {
+    return typeof this.greet();
+  }
+
+  postponed() {
+    setTimeout(() => this.count++, 3_600_000); // line: postponed
+  }
+}
+
 const failures: Record<string, () => unknown> = {
   exception: () => greet(),
   unhandled: () => void greet(),
@@ -18,6 +47,19 @@ const failures: Record<string, () => unknown> = {
     [1].forEach(() => {
       return greet();
     }),
+  declared: () => each(greet),
+  arrow: () => each(greetByArrow),
+  nested() {
+    return each(later);
+    async function later() {
+      await greet();
+    }
+  },
+  bound: () => new Greeter().bound(),
+  unbound: () => new Greeter().unbound(),
+  tested: () => new Greeter().tested(),
+  unfinished: () => void pause(3_600_000), // line: unfinished
+  postponed: () => new Greeter().postponed(),
   pushed: (all: unknown[] = []) => all.push(greet()),
   listed: () => [greet()],
   assigned: (all: unknown[] = []) => void (all[0] = greet()),
@@ -64,8 +106,17 @@ export default class Cases {
 
   forget(api: string): void {
     fetch(`${api}/echo`).then(({ status }) => this.notes.push(`${status}`));
-    // oxlint-disable-next-line no-new -- the test needs a promise that nothing refers to
-    new Promise((resolve) => setTimeout(resolve, 3_600_000));
+  }
+
+  /** Leaves only work behind that nothing needs. */
+  async race(): Promise<void> {
+    const controller = new AbortController();
+    setTimeout(() => controller.abort(), 3_600_000);
+    clearTimeout(setTimeout(() => this.notes.push("cleared"), 3_600_000));
+    const connection = { close: Promise.race.bind(Promise, []) };
+    await Promise.race([pause(1), pause(3_600_000)]);
+    this.notes.push(greetByArrow.name, greetByArrow.constructor.name);
+    connection.close();
   }
 
   /** Passes values that differ in each call to the object `ID-witness`, and returns them. */

@@ -39,6 +39,14 @@ for (const [name, message] of Object.entries({
   pushed: `unhandled rejection: TypeError.*${at("greet")}`,
   listed: `unhandled rejection: TypeError.*${at("greet")}`,
   assigned: `unhandled rejection: TypeError.*${at("greet")}`,
+  declared: `unhandled rejection: TypeError.*${at("greet")}`,
+  arrow: `unhandled rejection: TypeError.*${at("greet")}`,
+  nested: `unhandled rejection: TypeError.*${at("greet")}`,
+  bound: `unhandled rejection: TypeError.*${at("greet")}`,
+  unbound: `unhandled rejection: TypeError.*${at("greet")}`,
+  tested: `unhandled rejection: TypeError.*${at("greet")}`,
+  unfinished: `has returned before work that it did not await.*${at("unfinished")}`,
+  postponed: `has returned before the callback of a setTimeout.*${at("postponed")}`,
   timer: `SyntaxError.*${at("timer")}`,
   denied: `fetch http://127.0.0.1:1: HTTP-request-denied.*${at("denied")}`,
   refused: "function-error",
@@ -62,7 +70,13 @@ test("process.env has the configuration, and URLPattern matches", async () => {
   assert.deepEqual(await server.object("Cases").others(), ["hello", "7"]);
 });
 
-test("a method that has returned waits for its requests, but not for its timers", async () => {
+test("the loser of a race, a time limit and a closing connection do not fail a method", async () => {
+  const object = server.object("Cases");
+  await object.race();
+  assert.deepEqual(await object.read(), ["greetByArrow", "AsyncFunction"]);
+});
+
+test("a method that has returned waits for its requests", async () => {
   const object = server.object("Cases");
   await object.forget(origins[0]);
   assert.deepEqual(await object.read(), ["200"]);

@@ -20,6 +20,7 @@ import { kebab, letters } from "../src/names.js";
 import type { MethodTypes, ParamType } from "../src/passed.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
+import { checkAtomicCalls } from "./atomic_calls.js";
 import {
   AUTHORIZE,
   checkRuleForVisitors,
@@ -31,7 +32,9 @@ import { cacheCompiledCode, createProgram, place, ts } from "./compiler.js";
 import { declaredErrors, descriptionOf, hasTag, resultDescription } from "./doc_comments.js";
 import { exportsApplication, hasHandlerTypes, isStaticHandler } from "./handlers.js";
 import { checkHelpers } from "./helpers.js";
+import { checkTags, checkTagsOfFunctions } from "./ignored_tags.js";
 import { isVisible, lineageOf, memberError, signatureOf } from "./members.js";
+import { checkModuleVariables } from "./module_variables.js";
 import { privateTargets } from "./private_targets.js";
 import { calledByManifest, type ManifestClass } from "./project.js";
 import { publicMark } from "./public_marks.js";
@@ -113,6 +116,18 @@ export function readDeclaration(
   );
   for (const name of absent) {
     declared.push([name, { state: NO_STATE, methods: {}, handler: "application" }]);
+  }
+
+  checkTagsOfFunctions(files.filter((it) => !program.isSourceFileFromExternalLibrary(it)));
+  // A reused instance keeps its variables, so a class that asks for reuse can have a cache there.
+  const isReused = manifest.some(
+    ({ name, instances }) => instances === "reused" && (!name || names.includes(name)),
+  );
+  if (!isReused) {
+    checkModuleVariables(
+      program,
+      found.map(({ type }) => type),
+    );
   }
 
   const classes = Object.fromEntries(declared);
@@ -268,6 +283,14 @@ class Reader {
     checkClashes(
       `in ${className}, the methods`,
       members.map((member) => member.name),
+    );
+    checkTags(this.#checker, type, statics, members);
+    const listed = this.#manifest.find(({ name = className }) => name === className)?.atomic;
+    checkAtomicCalls(
+      this.#checker,
+      type,
+      members.filter((it) => !tasks.includes(it) && !functions.includes(it)),
+      (it) => hasTag(it, "atomic") || (members.includes(it) && isListed(listed ?? [], it.name)),
     );
     const method = (member: TS.Symbol): [string, DeclaredMethod] => {
       const node = member.declarations?.[0];

@@ -87,18 +87,23 @@ function payloadsOf(checker: TS.TypeChecker, node: TS.TypeNode): TS.Type[] {
 const inherits = (type: TS.Type, className: string) =>
   lineageOf(type).some((symbol) => symbol?.name === className);
 
+/** The text of each comment between a node and the code before it. */
+export const commentsBefore = (node: TS.Node): string[] =>
+  node
+    .getSourceFile()
+    .text.slice(node.pos, node.getStart())
+    .match(/\/\*[^]*?\*\/|\/\/.*/g) ?? [];
+
 /**
  * Whether a doc comment before a member has a tag. It reads the text, because the compiler ignores
  * a comment that follows code in its line. Throws if another kind of comment begins with the tag:
  * its author would rely on a mark that the member lacks.
  */
-export function hasTag(member: TS.Symbol, name: string): boolean {
-  const before = (node: TS.Node) =>
-    node
-      .getSourceFile()
-      .text.slice(node.pos, node.getStart())
-      .match(/\/\*[^]*?\*\/|\/\/.*/g) ?? [];
-  const comments = (member.declarations ?? []).flatMap(before);
+export function hasTag(
+  member: { name: string; declarations?: readonly TS.Node[] },
+  name: string,
+): boolean {
+  const comments = (member.declarations ?? []).flatMap(commentsBefore);
   const words = (comment: string) =>
     comment
       .slice(2)

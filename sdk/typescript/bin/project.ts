@@ -9,6 +9,8 @@ import { parse } from "smol-toml";
 export interface ManifestClass {
   name?: string;
   component?: string;
+  atomic?: string[];
+  instances?: string;
   socket?: { on_connect?: string; on_message?: string; on_close?: string };
   trigger?: { call?: { class?: string; method?: string } }[];
   schedule?: { method?: string; function?: string }[];

@@ -10,25 +10,10 @@ import type { Insertion } from "./instrument.js";
 import { Deriver, initializerOf, UnsupportedType } from "./schema.js";
 import { sdkName, takesFlow, type SdkCall } from "./sdk_uses.js";
 import { withDigest } from "./step_digest.js";
+import { changedBy, declarationOf, descendants } from "./syntax.js";
 
 /** For each source file, the code that passes a {@link StepType} to its steps. */
 export type StepTypes = Map<string, Insertion[]>;
-
-/** The methods that change an array, a map or a set. */
-const MUTATORS = [
-  "add",
-  "clear",
-  "delete",
-  "fill",
-  "pop",
-  "push",
-  "reverse",
-  "set",
-  "shift",
-  "sort",
-  "splice",
-  "unshift",
-];
 
 /** Throws if one of the `calls` of the SDK is a step that a replay would get wrong. */
 export function readSteps(checker: TS.TypeChecker, calls: SdkCall[]): StepTypes {
@@ -114,24 +99,6 @@ function rejectLostChanges(checker: TS.TypeChecker, argument: TS.Node): void {
   }
 }
 
-/** What a node assigns to, or the method by which it changes a collection. */
-function changedBy(node: TS.Node): TS.Expression | undefined {
-  const { FirstAssignment, LastAssignment, PlusPlusToken, MinusMinusToken } = ts.SyntaxKind;
-  if (ts.isBinaryExpression(node)) {
-    const { kind } = node.operatorToken;
-    return kind >= FirstAssignment && kind <= LastAssignment ? node.left : undefined;
-  }
-  if (ts.isPrefixUnaryExpression(node) || ts.isPostfixUnaryExpression(node)) {
-    return [PlusPlusToken, MinusMinusToken].includes(node.operator) ? node.operand : undefined;
-  }
-  if (ts.isDeleteExpression(node)) return node.expression;
-  if (ts.isCallExpression(node) && ts.isPropertyAccessExpression(node.expression)) {
-    if (node.expression.getText() === "Object.assign") return node.arguments[0];
-    return MUTATORS.includes(node.expression.name.text) ? node.expression : undefined;
-  }
-  return undefined;
-}
-
 /** The variable `order` of `order.lines[0].count`. */
 function rootOf(node: TS.Expression): TS.Identifier | undefined {
   if (ts.isIdentifier(node)) return node;
@@ -140,13 +107,6 @@ function rootOf(node: TS.Expression): TS.Identifier | undefined {
     ts.isElementAccessExpression(node) ||
     ts.isNonNullExpression(node);
   return isPart ? rootOf(node.expression) : undefined;
-}
-
-function declarationOf(checker: TS.TypeChecker, variable: TS.Identifier) {
-  const symbol =
-    checker.getShorthandAssignmentValueSymbol(variable.parent) ??
-    checker.getSymbolAtLocation(variable);
-  return symbol?.valueDeclaration;
 }
 
 /** Whether a variable holds a workflow's argument, a step's value, or a new collection. */
@@ -169,12 +129,6 @@ function holdsLocalData(checker: TS.TypeChecker, declaration: TS.Declaration): b
   if (descendants(node).some(({ kind }) => kind === ts.SyntaxKind.ThisKeyword)) return false;
   if (ts.isNewExpression(node)) return ["Map", "Set"].includes(node.expression.getText());
   return ts.isArrayLiteralExpression(node) || ts.isObjectLiteralExpression(node);
-}
-
-function descendants(node: TS.Node, found: TS.Node[] = []): TS.Node[] {
-  found.push(node);
-  ts.forEachChild(node, (child) => void descendants(child, found));
-  return found;
 }
 
 const contains = (outer: TS.Node, node: TS.Node) =>

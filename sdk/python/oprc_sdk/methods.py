@@ -21,6 +21,7 @@ from .hints import hints_of
 from .host import Fields
 from .names import letters, wit_name
 from .outcomes import is_reply, tagged_payload
+from .runtime import unawaited
 from .state import ObjectState, StateModel, running_on
 from .workflows import run_turn
 
@@ -67,7 +68,9 @@ class Method:
                     ),
                 )
             else:
+                unawaited.forget()
                 result = running_on(state, lambda: _finished(self._call(method, args)))
+                unawaited.check()
         except Exception as raised:
             outcomes = [self._outcome_of(error) for error in members_of(raised)]
             # A bug in a `TaskGroup` must not be hidden by an error beside it.

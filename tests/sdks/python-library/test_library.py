@@ -71,6 +71,12 @@ def test_exception_of_a_task_names_its_line(call):
     )
 
 
+def test_work_that_nothing_awaits_fails_the_call(call):
+    assert "has returned before the asyncio task sleep()" in call("forget_task")["detail"]
+    assert "has failed, and nothing has awaited it" in call("forget_failure")["detail"]
+    assert "fail_in_task() (probes/tasks.py:" in call("forget_coroutine")["detail"]
+
+
 def test_guide_has_the_results_of_the_popular_packages(call):
     table = "| package | version | tried | result |\n| --- | --- | --- | --- |\n"
     for package in PACKAGES:

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from . import adapters, bundle, files, native, randomness
+from . import adapters, bundle, files, native, randomness, unawaited
 from .call_stack import place
 from .failures import abort, fail, naming_native_extensions, refuse
 
@@ -42,6 +42,7 @@ def before_import() -> None:
     files.intercept()
     sys.meta_path.insert(0, native.Finder(_plan["packages"]))
     adapters.install()
+    unawaited.watch_coroutines()
     randomness.begin_import()
 
 

@@ -12,8 +12,15 @@ _PREFIX = f"{PROJECT}/"
 def place() -> str:
     """Returns the innermost line of the project as ` (app.py:12)`; empty if there is none."""
     for path, frame in _own_frames():
-        return f" ({path.removeprefix(_PREFIX)}:{frame.f_lineno})"
+        # An instruction that only frees a value can lack a line.
+        line = frame.f_lineno or frame.f_code.co_firstlineno
+        return f" ({path.removeprefix(_PREFIX)}:{line})"
     return ""
+
+
+def is_own(path: str) -> bool:
+    """Whether a file belongs to the project. A project may contain its copy of the SDK."""
+    return path.startswith(_PREFIX) and not path.startswith(f"{SDK}/")
 
 
 def _own_frames() -> Iterator[tuple[str, FrameType]]:
@@ -21,7 +28,6 @@ def _own_frames() -> Iterator[tuple[str, FrameType]]:
     frame: FrameType | None = sys._getframe(2)
     while frame and frame.f_globals.get("__name__") != "asyncio.events":
         path = frame.f_globals.get("__file__", "")
-        # A project may contain its copy of the SDK.
-        if path.startswith(_PREFIX) and not path.startswith(f"{SDK}/"):
+        if is_own(path):
             yield path, frame
         frame = frame.f_back

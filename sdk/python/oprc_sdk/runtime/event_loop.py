@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Any, Protocol, TypeVar, TypeVarTuple, cast
 
 from ..exchange import Exchange, Operation, wait_for_any
-from . import tcp
+from . import own_tasks, tcp
 from .refusals import ONLY_TCP_CLIENTS, refusal
 
 T = TypeVar("T")
@@ -45,6 +45,21 @@ class EventLoop(BaseSelectorEventLoop):
         super().__init__(self._sockets)
         self.waiters: dict[asyncio.Future[None], Waitable] = {}
         self._jobs: deque[tuple[asyncio.Future[Any], Callable[[], object]]] = deque()
+        self._own_tasks = own_tasks.OwnTasks(self)
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        is_default = self.get_task_factory() is None and not self.is_closed()
+        watched = self._own_tasks.create(coro, **options) if is_default else None
+        return watched or super().create_task(coro, **options)
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        own_tasks.note_unhandled(context)
+        super().default_exception_handler(context)
+
+    def close(self) -> None:
+        base: Any = self
+        own_tasks.note_scheduled(base._scheduled)
+        super().close()
 
     def select(self, timeout: float | None) -> Events:
         """Waits for at most `timeout` seconds. Wakes waiters, and returns the events of sockets."""
@@ -89,7 +104,7 @@ class EventLoop(BaseSelectorEventLoop):
     def run_for_job(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Lets a job wait for a coroutine, while this loop goes on."""
         with _running(self):
-            task = self.create_task(coroutine)
+            task: asyncio.Task[T] = self.create_task(coroutine)
             while not task.done():
                 self._run_once()
         return task.result()

@@ -19,8 +19,8 @@ async def check_tasks_run_by_their_timers(_):
         await asyncio.wait_for(asyncio.sleep(1000), 0.01)
     equal(await asyncio.to_thread(pow, 2, 3), 8)
     equal(await asyncio.to_thread(asyncio.run, asyncio.sleep(0, "own loop")), "own loop")
-    # the call must not wait for it
-    asyncio.create_task(asyncio.sleep(1000))  # noqa: RUF006 (the end of the call must cancel it)
+    asyncio.create_task(asyncio.sleep(1000)).cancel()
+    await next(iter(asyncio.as_completed([asyncio.sleep(1000), asyncio.sleep(0)])))
 
 
 def check_own_loop_and_deadlock(_):
@@ -35,3 +35,16 @@ async def fail_in_task(_):
 
     async with asyncio.TaskGroup() as group:
         group.create_task(look_up())
+
+
+async def forget_task(_):
+    asyncio.create_task(asyncio.sleep(1000))  # noqa: RUF006 (the mistake that the call must name)
+
+
+async def forget_failure(_):
+    asyncio.gather(fail_in_task(_))
+    await asyncio.sleep(0.01)
+
+
+async def forget_coroutine(_):
+    fail_in_task(_)

@@ -33,6 +33,7 @@ from .outcomes import Outcome, Workflow
 from .query import FoundObject, Page, count, find
 from .steps import Step
 from .tasks import RunningTask, cancel_task, current_task, start_task, task
+from .transient import Transient
 from .triggers import Change
 from .workflows import Flow, cancel_workflow, signal, workflow
 
@@ -51,6 +52,7 @@ __all__ = [
     "Page",
     "RunningTask",
     "Step",
+    "Transient",
     "User",
     "VisitorAccess",
     "Workflow",

@@ -21,6 +21,7 @@ import zlib
 from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
+from typing import Any
 
 from . import development, hash_seed, host, immortal, json_text, packages
 from .access import check_access, has_authorize
@@ -31,6 +32,10 @@ from .environment import unreadable_for
 from .frozen_randomness import undrawable_for
 from .handlers import handlers
 from .lazy_table import with_lazy_table
+from .marks import check_marks
+from .module_variables import check_module_variables
+from .names import letters
+from .sources import Sources
 from .wasm import custom_section
 
 _IS_TUNED = os.environ.get("OPRC_ENGINE_TUNING") != "0"
@@ -283,7 +288,19 @@ def _has_workflow(cls: type) -> bool:
     return any("workflow" in marks_of(method) for method in exported_methods(cls).values())
 
 
-def _build(component: Path, names: list[str], folder: Path) -> bytes:
+def check_code(classes: dict[str, type], files: list[Path], tables: list[dict[str, Any]]) -> None:
+    """Raises `DeclarationError` for code that cannot do what it says. `tables` is the manifest."""
+    sources = Sources(files)
+    settings = {table.get("name"): table for table in tables if table.get("name") in classes}
+    for name, cls in classes.items():
+        listed = {letters(one) for one in settings.get(name, {}).get("atomic", ())}
+        check_marks(cls, sources, [one for one in exported_methods(cls) if letters(one) in listed])
+    # A reused instance keeps its variables, so a class that asks for reuse can have a cache there.
+    if not any(table.get("instances") == "reused" for table in settings.values()):
+        check_module_variables(classes.values(), sources)
+
+
+def _build(component: Path, names: list[str], tables: list[dict[str, Any]], folder: Path) -> bytes:
     packages.prepare(folder)
     opened = development.watch_opened_files()
     classes = _import_classes(names)
@@ -292,6 +309,7 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
         development.packed_sources(files, [*opened]) if os.environ.get("OPRC_DEV") == "1" else None
     )
     try:
+        check_code(classes, files, tables)
         interfaces = interfaces_of(classes)
         entries = {name: interface.entry() for name, interface in interfaces.items()}
     except DeclarationError as error:
@@ -343,7 +361,7 @@ def main() -> None:
     ]
     component.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
-        _replace(component, _build(component, names, Path(folder)))
+        _replace(component, _build(component, names, tables, Path(folder)))
     print(f"built {component}")
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from .calls import functions, message, remote
 from .query import count, find
+from .sources import global_value
 
 # The functions whose first argument is a class.
 _CALLING = (remote, functions, message, find, count)
@@ -32,18 +33,7 @@ def called_classes(files: Iterable[Path]) -> set[str]:
 def _called_in(tree: ast.AST, members: dict[str, Any]) -> Iterator[str]:
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and node.args:
-            function = _value_of(node.func, members)
-            cls = _value_of(node.args[0], members)
+            function = global_value(node.func, members)
+            cls = global_value(node.args[0], members)
             if isinstance(cls, type) and any(function is one for one in _CALLING):
                 yield cls.__name__
-
-
-def _value_of(node: ast.expr, members: dict[str, Any]) -> object:
-    """Returns what a name such as `Stock` or `stubs.Stock` stands for, without running code."""
-    match node:
-        case ast.Name(name):
-            return members.get(name)
-        case ast.Attribute(owner, name):
-            module = _value_of(owner, members)
-            return vars(module).get(name) if type(module) is type(sys) else None
-    return None

@@ -87,7 +87,7 @@ pub use class::Class;
 pub use config::config;
 pub use context::ObjectRef;
 pub use event::emit;
-pub use oprc_sdk_macros::{class, interface, methods};
+pub use oprc_sdk_macros::{class, interface, methods, transient};
 pub use query::{Condition, Field, Found, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;

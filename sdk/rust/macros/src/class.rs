@@ -7,7 +7,7 @@ use syn::spanned::Spanned as _;
 use syn::{Error, Field, Fields, ItemStruct, Result};
 
 use crate::marks::{conditions, doc_text, reject_options};
-use crate::types::{arguments_of, find_name, without_self};
+use crate::types::{arguments_of, find_name, is_shared_mutable, without_self};
 
 pub(crate) fn expand(options: TokenStream, item: ItemStruct) -> TokenStream {
     let error = check(options, &item).err();
@@ -30,16 +30,8 @@ fn check(options: TokenStream, item: &ItemStruct) -> Result<()> {
         return Err(Error::new_spanned(fields, message));
     }
 
-    let changes_unnoticed = |name: &str| {
-        let atomic = name.strip_prefix("Atomic");
-        let is_number = |it: &str| it.starts_with(['I', 'U']) && it.ends_with(['8', '6', '2', '4']);
-        matches!(
-            name,
-            "Mutex" | "RwLock" | "AtomicBool" | "AtomicIsize" | "AtomicUsize"
-        ) || atomic.is_some_and(is_number)
-    };
     let mut types = item.fields.iter().map(|field| &field.ty);
-    match types.find_map(|ty| find_name(ty, changes_unnoticed)) {
+    match types.find_map(|ty| find_name(ty, is_shared_mutable)) {
         Some(name) => Err(Error::new_spanned(
             name,
             "a method with `&self` could change this field, which would not be stored; use the \

@@ -5,6 +5,7 @@
 //! line.
 
 mod class;
+mod crate_source;
 mod interface;
 mod marks;
 mod member;
@@ -62,6 +63,31 @@ pub fn class(options: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn methods(options: TokenStream, item: TokenStream) -> TokenStream {
     methods::expand(options.into(), syn::parse_macro_input!(item)).into()
+}
+
+/// Confirms that the changes of a `static` are lost at the end of each call, as those of a cache
+/// can be. Without this mark, a crate with a class cannot have a `static mut`, or a static with a
+/// lock, a cell or an atomic number.
+///
+/// ```ignore
+/// #[oprc::transient]
+/// static RATES: Mutex<BTreeMap<String, f64>> = Mutex::new(BTreeMap::new());
+/// ```
+#[proc_macro_attribute]
+pub fn transient(options: TokenStream, item: TokenStream) -> TokenStream {
+    let parsed = syn::parse::<syn::Item>(item.clone());
+    // `thread_local!` and `lazy_static!` pass the attribute on to a constant or a struct.
+    let checked = marks::reject_options(options.into())
+        .and(parsed)
+        .and_then(|it| match it {
+            syn::Item::Static(_) | syn::Item::Const(_) | syn::Item::Struct(_) => Ok(()),
+            _ => Err(syn::Error::new_spanned(
+                it,
+                "#[oprc::transient] is for a `static`",
+            )),
+        });
+    let error = checked.err().map(|it| it.into_compile_error().into());
+    TokenStream::from_iter([item].into_iter().chain(error))
 }
 
 /// Declares a class of another project or language, so that the compiler checks its calls. Write a

@@ -15,12 +15,19 @@ pub(crate) struct Marks {
     pub(crate) task: Option<Attribute>,
     pub(crate) upgrade: Option<Attribute>,
     pub(crate) workflow: Option<Attribute>,
+    /// A mark that the function has twice. The options of one of the two would be ignored.
+    repeated: Option<Attribute>,
 }
 
 impl Marks {
     /// Removes the marks from the attributes of a function. The compiler reports a misspelt one.
     pub(crate) fn take(attributes: &mut Vec<Attribute>) -> Self {
-        let mut take = |name| take_mark(attributes, name);
+        let mut repeated = None;
+        let mut take = |name| {
+            let mut marks = attributes.iter().filter(|it| it.path().is_ident(name));
+            repeated = repeated.take().or(marks.nth(1).cloned());
+            take_mark(attributes, name)
+        };
         Self {
             atomic: take("atomic"),
             http: take("http"),
@@ -30,6 +37,7 @@ impl Marks {
             task: take("task"),
             upgrade: take("upgrade"),
             workflow: take("workflow"),
+            repeated,
         }
     }
 
@@ -49,6 +57,10 @@ impl Marks {
 
     /// Checks that there are no other marks than the `allowed` ones, for `what` the function is.
     pub(crate) fn allow(&self, allowed: &[&str], what: &str) -> Result<()> {
+        if let Some(mark) = &self.repeated {
+            let message = "the function has this mark already; write it once, with all its options";
+            return Err(Error::new_spanned(mark, message));
+        }
         for mark in self.iter() {
             let name = mark.path().require_ident()?.to_string();
             if !allowed.contains(&name.as_str()) {
@@ -97,8 +109,9 @@ pub(crate) fn state_version(upgrade: &Attribute) -> Result<u32> {
     let parsed = upgrade.parse_nested_meta(|option| {
         if option.path.is_ident("version") {
             version = option.value()?.parse::<LitInt>()?.base10_parse()?;
+            return Ok(());
         }
-        Ok(())
+        Err(option.error("unknown"))
     });
     if parsed.is_err() || version < 2 {
         let message = "write the state version that it converts to, such as \

@@ -131,3 +131,13 @@ pub(crate) fn answer_of(ty: &TokenStream) -> TokenStream {
         }>>::Answer
     }
 }
+
+/// Whether a type with this name is a lock or an atomic number, which changes behind a `&`.
+pub(crate) fn is_shared_mutable(name: &str) -> bool {
+    let atomic = name.strip_prefix("Atomic");
+    let is_number = |it: &str| it.starts_with(['I', 'U']) && it.ends_with(['8', '6', '2', '4']);
+    matches!(
+        name,
+        "Mutex" | "RwLock" | "AtomicBool" | "AtomicIsize" | "AtomicUsize"
+    ) || atomic.is_some_and(is_number)
+}

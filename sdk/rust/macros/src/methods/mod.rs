@@ -2,20 +2,29 @@
 
 mod atomicity;
 mod entry;
+mod futures;
 mod parse;
+mod statics;
 
 use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Error, Ident, ImplItem, ItemImpl, Result, Type};
 
 use self::parse::Class;
+use crate::crate_source;
 use crate::marks::{Marks, reject_options};
 use crate::stubs::{Stubs, allowed_lints};
 
 pub(crate) fn expand(options: TokenStream, mut item: ItemImpl) -> TokenStream {
     let name = reject_options(options).and_then(|()| class_name(&item));
     let mut class = Class::default();
-    let mut errors = atomicity::check(&item);
+    let mut errors = Vec::new();
+    if let Ok(name) = &name {
+        let items = crate_source::read();
+        errors.extend(atomicity::check(name, &item, &items));
+        errors.extend(futures::check(&item, &items));
+        errors.extend(statics::check(name, &items));
+    }
     for function in &mut item.items {
         let ImplItem::Fn(function) = function else {
             continue;

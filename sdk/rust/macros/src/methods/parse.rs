@@ -117,7 +117,7 @@ fn is_pub(function: &ImplItemFn) -> bool {
     matches!(function.vis, Visibility::Public(_))
 }
 
-fn gets_replies(function: &ImplItemFn) -> bool {
+pub(super) fn gets_replies(function: &ImplItemFn) -> bool {
     let inputs: Vec<_> = function.sig.inputs.iter().collect();
     let [FnArg::Receiver(_), FnArg::Typed(only)] = inputs[..] else {
         return false;

@@ -15,8 +15,8 @@ type Place = [file: string, line: number, name: string];
 interface Watched {
   frame: Frame;
   error?: unknown;
-  /** Whether its work only releases something, so that the end of the call can cancel it. */
-  isClosing?: boolean;
+  /** Whether the end of the call cancels its work with a warning, instead of failing. */
+  isOptional?: boolean;
 }
 
 /** The watched promises that are not fulfilled. */
@@ -104,6 +104,16 @@ export function watch(value: unknown, file: string, line: number, name: string):
   return value;
 }
 
+/**
+ * Like `watch`, for the bytes that a socket sends. They need not arrive, because drivers also write
+ * by themselves, for example to keep a connection alive.
+ */
+export function watchSending(sent: Promise<unknown>, { file, line, name }: Frame): void {
+  watch(sent, file, line, name);
+  const entry = watched.get(sent);
+  if (entry) entry.isOptional = true;
+}
+
 /** Watches the results of an `async` function, because any caller may ignore them. */
 export function watchCalls(callback: (...args: unknown[]) => unknown, ...place: Place): unknown {
   if (typeof callback !== "function") return callback;
@@ -139,7 +149,7 @@ export function discardClosing(value: unknown, file: string, line: number, name:
   if (typeof value !== "object") return value;
   const isOfAsyncFunction = watched.has(value as Promise<unknown>);
   const entry = watched.get(discard(value, file, line, name) as Promise<unknown>);
-  if (entry && !isOfAsyncFunction) entry.isClosing = true;
+  if (entry && !isOfAsyncFunction) entry.isOptional = true;
   return value;
 }
 
@@ -199,9 +209,9 @@ export function allowUnfinishedWork(): void {
   mayCancelWork = true;
 }
 
-function reportUnfinished(frame: Frame, problem: string, remedy: string): void {
+function reportUnfinished({ frame, isOptional }: Watched, problem: string, remedy: string): void {
   // A workflow has rules of its own, and cancels the losers of its races.
-  if (mayCancelWork || phase.isWorkflow) {
+  if (isOptional || mayCancelWork || phase.isWorkflow) {
     console.warn(located(`${problem}, so that is cancelled`, [frame]));
     return;
   }
@@ -212,7 +222,7 @@ function reportPendingTimers(): void {
   for (const [timer, frame] of timers) {
     if (!timer.isPending) continue;
     reportUnfinished(
-      frame,
+      { frame },
       "the method has returned before the callback of a setTimeout or setInterval",
       "await the delay, clear it, or use timer() of oprc-sdk, which outlives the call",
     );
@@ -231,9 +241,9 @@ async function finishUnhandled(): Promise<void> {
   }
   const rejected = unhandled().find((entry) => "error" in entry);
   if (rejected) failWith(rejected);
-  for (const { frame } of unhandled().filter(({ isClosing }) => !isClosing)) {
+  for (const entry of unhandled()) {
     reportUnfinished(
-      frame,
+      entry,
       "the method has returned before work that it did not await",
       "await the promise, or start a task, which outlives the call",
     );

@@ -9,7 +9,7 @@ import { addAbortSignal, Duplex, type DuplexOptions } from "node:stream";
 
 import { notAvailable } from "../../runtime/missing.js";
 import { currentFrames, type Frame } from "../../runtime/stack.js";
-import { watch } from "../../runtime/with_promises.js";
+import { watchSending } from "../../runtime/with_promises.js";
 import { clearTimeout, setTimeout } from "../../web/timers.js";
 import { codedError, report, requireNetwork, type Callback } from "./system.js";
 import { TcpTransport } from "./tcp.js";
@@ -176,7 +176,7 @@ export class Socket extends Duplex {
     });
     const sent = report(sending, callback);
     // A method that returns before its bytes are sent gets a warning.
-    if (this.#origin) watch(sent, this.#origin.file, this.#origin.line, this.#origin.name);
+    if (this.#origin) watchSending(sent, this.#origin);
   }
 
   async #send(transport: Transport | undefined, bytes: Uint8Array): Promise<void> {

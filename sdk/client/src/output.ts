@@ -4,6 +4,7 @@ import { methodTarget, objectTarget } from "./client.js";
 import type { CallOptions, ObjectTarget } from "./core.js";
 import { CallError } from "./errors.js";
 import { endError } from "./follow.js";
+import { rounded } from "./json.js";
 import type { End } from "./protocol.js";
 import type { Session } from "./session.js";
 import type { Exchange } from "./socket.js";
@@ -110,7 +111,7 @@ async function read(
       if (event === "gap") throw new CallError("gap", "the server no longer has all the output");
       if (event === "end" && (data as End).reason === "finished") return;
       if (event === "end") throw endError(data, FINAL);
-      if (event === "output") await writer.write(data as Output);
+      if (event === "output") await writer.write(rounded(data) as Output);
       since = position ?? since;
     }
   };

@@ -1,4 +1,5 @@
 // Makes the next JSON of a live method of the last one. Unchanged parts keep their identity.
+import { Digits } from "./json.js";
 
 /** The operations of JSON Patch (RFC 6902) that the gateway sends. */
 export interface Operation {
@@ -50,6 +51,9 @@ function set<T>(parent: Container, name: string, value: T): T {
 
 /** Returns `json`, in which each part that equals the same part of `old` is that one. */
 export function withPartsOf(old: unknown, json: unknown): unknown {
+  if (old instanceof Digits || json instanceof Digits) {
+    return old instanceof Digits && json instanceof Digits && old.text === json.text ? old : json;
+  }
   if (!isContainer(old) || !isContainer(json)) return json;
   if (Array.isArray(old) !== Array.isArray(json)) return json;
 

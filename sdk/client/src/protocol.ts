@@ -5,6 +5,7 @@ import type { Operation } from "./patch.js";
 export interface Schema {
   type?: "null" | "boolean" | "number" | "integer" | "string" | "array" | "object";
   format?: string;
+  pattern?: string;
   contentEncoding?: string;
   minimum?: number | bigint;
   maximum?: number | bigint;

@@ -2,6 +2,7 @@
 // does not fit them, or a result comes from another version of the class.
 import type { MethodTarget } from "./core.js";
 import { amended, CallError, toCallError } from "./errors.js";
+import { rounded } from "./json.js";
 import type { ClassDescription, MethodDescription, Returned } from "./protocol.js";
 import type { Link } from "./session.js";
 import { ANY, Decoder, Encoder, Misfit, type Decoded } from "./values.js";
@@ -38,7 +39,7 @@ export async function describe(
   let description = descriptions.get(key);
   if (!description || wanted === "fresh") {
     description = socket.request({ describe: { ...address, version } }).then(
-      ({ result }) => result as ClassDescription,
+      ({ result }) => rounded(result) as ClassDescription,
       (error) => {
         descriptions.delete(key);
         descriptions.delete(address.class);
@@ -139,5 +140,5 @@ export async function withPayload(
   signal.throwIfAborted();
   // An error that the method passes on from a callee can have any type, and then stays JSON.
   const { value, isExact } = decode(signature, error.payload, "error");
-  return isExact ? amended(error, { payload: value }) : error;
+  return amended(error, { payload: isExact ? value : rounded(error.payload) });
 }

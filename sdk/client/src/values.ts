@@ -3,7 +3,7 @@
 //
 // Types are checked as far as that decides the branch of a union. Ranges and patterns are left to
 // the server. cli/src/client_code/typescript.rs writes the types of the same values.
-import { fromBase64, toBase64 } from "./json.js";
+import { Digits, fromBase64, isNumberText, toBase64 } from "./json.js";
 import type { Schema } from "./protocol.js";
 
 type Members = Record<string, unknown>;
@@ -38,9 +38,11 @@ export class Misfit {
 }
 
 const kindOf = (value: unknown) => Object.prototype.toString.call(value).slice(8, -1);
-const isObject = (value: unknown): value is Members => kindOf(value) === "Object";
+const isObject = (value: unknown): value is Members =>
+  kindOf(value) === "Object" && !(value instanceof Digits);
 const isTagged = (value: Members) => typeof value.$type === "string" && "$value" in value;
 const isMap = (schema: Schema) => schema.type === "array" && schema.format === "map";
+const isDecimal = (schema: Schema) => schema.type === "number" && schema.format === "decimal";
 const isRecord = (schema: Schema) => !!schema.properties || schema.additionalProperties === false;
 
 /** Whether an object has a member, which `constructor` is only if it is its own. */
@@ -57,6 +59,7 @@ function typeOf({ type, format, contentEncoding, minimum, maximum }: Schema): st
     const end = Number(minimum) < 0 ? 2 ** 31 : 2 ** 32;
     return -end <= Number(minimum) && Number(maximum) < end ? "integer" : "bigint";
   }
+  if (isDecimal({ type, format })) return "decimal";
   if (contentEncoding === "base64") return "bytes";
   return type && type === NATIVE.get(format)?.type ? format! : (type ?? "any");
 }
@@ -90,7 +93,8 @@ abstract class Conversion {
     if (schema.anyOf) return this.#union(schema.anyOf, value);
 
     const constants = "const" in schema ? [schema.const] : schema.enum;
-    if (constants?.includes(value)) return value;
+    const scalar = value instanceof Digits ? Number(value.text) : value;
+    if (constants?.includes(scalar)) return scalar;
     if (constants) throw this.misfit(constants.join(" or "), value);
 
     const tag = tagOf(schema);
@@ -184,7 +188,11 @@ abstract class Conversion {
 
     // The list of a map's pairs also stands for its other form, an object.
     const hasMap = branches.some(isMap);
-    const distinct = branches.filter((it) => !hasMap || it.type !== "object" || isRecord(it));
+    // A decimal likewise stands for its other form, a string with a pattern.
+    const hasDecimal = branches.some(isDecimal);
+    const distinct = branches
+      .filter((it) => !hasMap || it.type !== "object" || isRecord(it))
+      .filter((it) => !hasDecimal || typeOf(it) !== "string" || !it.pattern || it.format);
     // `number` comes last, because it would round a long integer.
     return distinct.toSorted((a, b) => Number(a.type === "number") - Number(b.type === "number"));
   }
@@ -204,6 +212,10 @@ export class Encoder extends Conversion {
     if (type === "null" && value === null) return null;
     if (type === "integer" && Number.isInteger(value)) return value;
     if (type === "bigint" && Number.isSafeInteger(value)) return value;
+    if (type === "decimal" && typeof value === "string" && isNumberText(value)) {
+      return new Digits(value);
+    }
+    if (type === "decimal" && ["number", "bigint"].includes(nativeType(value))) return value;
     if (type !== nativeType(value)) throw this.misfit(type, value);
 
     if (value instanceof Date) return value.toISOString();
@@ -261,6 +273,11 @@ export class Decoder extends Conversion {
 
   protected single(schema: Schema, json: unknown): unknown {
     const type = typeOf(schema);
+    if (json instanceof Digits) {
+      if (type === "decimal") return json.text;
+      json = Number(json.text);
+    }
+    if (type === "decimal" && ["number", "bigint"].includes(typeof json)) return String(json);
     if (type === "any") return this.#any(json);
     if (type === "object") return this.members(schema, json);
     if (type === "array") return this.items(schema, json);

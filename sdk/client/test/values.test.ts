@@ -4,6 +4,8 @@ import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 
 import type { Card, Classes } from "../../../cli/src/client_code/expected/every_type.js";
+import { parse } from "../src/json.js";
+import { withPartsOf } from "../src/patch.js";
 import type { Schema } from "../src/protocol.js";
 import { Decoder, Encoder, fingerprint } from "../src/values.js";
 import { setUp } from "./gateway.js";
@@ -54,6 +56,22 @@ test("a result has native values", async (t) => {
   } satisfies Card);
 });
 
+test("a decimal is a string with all its digits, and a float stays a number", async (t) => {
+  const { received, sent } = await everyType(t);
+  for (const price of ["12345678901234567890.10", "9.00", "9.25", "7", "1E+3", "1E-7"]) {
+    const card = await received(`{"dueAt":"${TIME}","price":${price},"weight":1.0,"extra":[2.50]}`);
+    assert.deepEqual(card, { dueAt, price, weight: 1, extra: [2.5] } satisfies Card);
+    assert.equal(await sent({ dueAt, price }), `{"card":{"dueAt":"${TIME}","price":${price}}}`);
+  }
+});
+
+test("a live result changes if only the last digit of a decimal does", () => {
+  const resultOf = (digit: number) => parse(`[{"price":1.0000000000000000000${digit}}]`);
+  const old = resultOf(1);
+  assert.equal(withPartsOf(old, resultOf(1)), old);
+  assert.deepEqual(withPartsOf(old, resultOf(2)), resultOf(2));
+});
+
 test("null is sent, and an undeclared member is not", async (t) => {
   const { sent } = await everyType(t);
   const card = { dueAt, isSelected: true, note: undefined };
@@ -68,6 +86,7 @@ test("an argument without JSON is rejected with its path", async (t) => {
     [{ dueAt: new Date(NaN) }, /card\.dueAt/],
     [{ dueAt, weight: NaN }, /card\.weight.*NaN/],
     [{ dueAt, extra: [Promise.resolve()] }, /card\.extra\.0.*Promise/],
+    [{ dueAt, price: "1,5" }, /card\.price.*decimal/],
     [cycle, /contains itself/],
   ] as const) {
     await assert.rejects(putCard(card), { code: "invalid", detail, mayHaveTakenEffect: false });
@@ -86,6 +105,8 @@ test("only an error of the declared type is converted", async (t) => {
     answer(putCard({ dueAt }), { error: { code: "function-error", error } });
   await assert.rejects(failWith({ lockedUntil: TIME }), { payload: { lockedUntil: dueAt } });
   await assert.rejects(failWith("sold out"), { payload: "sold out", message: "sold out" });
+  const untyped = answer(putCard({ dueAt }), '"error":{"code":"function-error","error":[1.50]}');
+  await assert.rejects(untyped, { payload: [1.5] });
 });
 
 test("classes with the same members are told apart by their names", () => {

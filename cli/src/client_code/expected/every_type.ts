@@ -82,7 +82,7 @@ export interface Card {
   days?: Map<bigint, string>;
   labels?: Set<string>;
   files?: { [name: string]: Uint8Array };
-  price?: number;
+  price?: string;
   seenAt?: Date | string;
   weight?: number;
   extra?: unknown;

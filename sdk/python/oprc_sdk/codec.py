@@ -14,8 +14,8 @@ from typing import Any
 
 from .errors import ValueMismatch, shown
 
-# Deeper values are rejected. It also ends a value that contains itself.
-DEPTH_MAX = 50
+# Deeper values are rejected, as by the host. It also ends a value that contains itself.
+DEPTH_MAX = 128
 
 Schema = dict[str, Any]
 # Returns the path of the value with an index, for an error.

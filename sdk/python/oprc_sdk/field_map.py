@@ -10,7 +10,7 @@ from typing import Any, Generic, NamedTuple, TypeVar, cast
 from . import defaults, json_text
 from .codec import Codec, all_are
 from .errors import ValueMismatch
-from .host import FieldStore
+from .host import Fields
 from .values import ANY
 
 V = TypeVar("V")
@@ -42,9 +42,7 @@ def value_of(field: str, codec: Codec, text: bytes) -> Any:
         raise mismatch.within(f"cannot read the field {field}") from None
 
 
-def read_field(
-    fields: FieldStore | None, field: str, codec: Codec, text: bytes
-) -> tuple[Any, bytes]:
+def read_field(fields: Fields | None, field: str, codec: Codec, text: bytes) -> tuple[Any, bytes]:
     """Like `value_of`, but stores the computed defaults of new members, so that each read gets the
     same ones. Also returns the text that the field has afterwards.
     """
@@ -137,7 +135,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         self._added: list[str] | None = None
         # Grows whenever a page that a loop still uses may be out of date.
         self._changes = 0
-        self._fields: FieldStore | None = None
+        self._fields: Fields | None = None
         self._prefix = ""
         self._codec: Codec = ANY
 
@@ -179,7 +177,11 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             raise KeyError(key)
 
     def __contains__(self, key: object) -> bool:
-        return isinstance(key, str) and self._text(key) is not None
+        if not isinstance(key, str):
+            return False
+        if self._fields:
+            return not self._fields.missing([self._field(key)])
+        return key in self._known
 
     def __iter__(self) -> Iterator[str]:
         return self.starting_with("")
@@ -331,6 +333,10 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _parse(self, page: _Page) -> list[V] | None:
         """Returns the values of a page; None if they must be read one by one, or are all known."""
+        # The map of an upgrade hook has no prefix. It reads each value by its key, so that the host
+        # knows which ones the hook has read.
+        if not self._prefix:
+            return None
         if page.text is None or all(key in self._paged or key in self._known for key in page.keys):
             return None
 
@@ -364,7 +370,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         self._known, self._paged, self._pages = {}, {}, []
         self._changes += 1
 
-    def _attach(self, fields: FieldStore, prefix: str, codec: Codec) -> None:
+    def _attach(self, fields: Fields, prefix: str, codec: Codec) -> None:
         """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields
         from now on.
         """
@@ -395,7 +401,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         further use of it raises.
         """
         self.clear()
-        self._fields = cast(FieldStore, _Discarded(self._prefix[:-1]))
+        self._fields = cast(Fields, _Discarded(self._prefix[:-1]))
 
     def _flush(self) -> None:
         """Stores the changes inside the values that were handed out."""

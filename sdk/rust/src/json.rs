@@ -1,9 +1,43 @@
 //! JSON that has the exact value. `serde_json` writes `null` for NaN, for the infinities and for
 //! `Some(None)`, without an error.
 
+use serde::de::DeserializeOwned;
 use serde::ser::{self, Error as _};
 use serde::{Serialize, Serializer};
 use serde_json::Error;
+
+/// The levels of arrays and objects that a value can have. The host has the same limit.
+const DEPTH_MAX: usize = 128;
+
+/// Like `serde_json::from_slice`, which reads one level less than a value can have.
+pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(json).or_else(|error| {
+        if depth(json) != DEPTH_MAX {
+            return Err(error);
+        }
+        let mut parser = serde_json::Deserializer::from_slice(json);
+        parser.disable_recursion_limit();
+        let value = T::deserialize(&mut parser)?;
+        parser.end().map(|()| value)
+    })
+}
+
+/// The levels of arrays and objects in a JSON text.
+fn depth(json: &[u8]) -> usize {
+    let (mut current, mut deepest, mut is_in_string) = (0_usize, 0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b'[' | b'{' if !is_in_string => current += 1,
+            b']' | b'}' if !is_in_string => current = current.saturating_sub(1),
+            _ => {}
+        }
+        deepest = deepest.max(current);
+    }
+    deepest
+}
 
 /// Returns the JSON of a value, or an error if that would be read as another value.
 pub(crate) fn exact(value: &(impl Serialize + ?Sized)) -> Result<String, Error> {

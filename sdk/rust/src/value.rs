@@ -39,7 +39,7 @@ pub(crate) fn to_json(what: impl Display, value: &(impl Serialize + ?Sized)) -> 
 /// differs from a `T`.
 pub(crate) fn parse<T: DeserializeOwned>(what: impl Display, json: &[u8]) -> Result<T, String> {
     let json = if json.is_empty() { b"null" } else { json };
-    serde_json::from_slice(json).or_else(|error| {
+    json::parse(json).or_else(|error| {
         // For JSON Schema and other languages, `1.0` is an integer too.
         let tree = serde_json::from_slice(json).map(with_integers);
         let again = tree.and_then(|tree| serde_json::from_slice(tree.to_string().as_bytes()));

@@ -36,8 +36,8 @@ export function isBase64(text: string): boolean {
   }
 }
 
-/** Deeper values are rejected. It also ends a value that contains itself. */
-export const DEPTH_MAX = 100;
+/** Deeper values are rejected, as by the host. It also ends a value that contains itself. */
+export const DEPTH_MAX = 128;
 
 export function isPlainObject(value: unknown): value is Members {
   if (typeof value !== "object" || value === null) return false;

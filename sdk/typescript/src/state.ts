@@ -15,7 +15,8 @@ import { ANY, Codec, isThenable, type Schema, type ValueClasses } from "./values
 /**
  * The fields of an object as they are stored, for `static upgradeState`. A key is the name of a
  * property, or `stock/apple` for an entry of a map. Values are read as plain JSON, so a `Date` is
- * its text. They can be written in either form.
+ * its text. They can be written in either form. The upgrade fails if the hook deletes a field whose
+ * value it has not read, unless a deployment has given it up with `--lose-state`.
  */
 // oxlint-disable-next-line typescript/no-explicit-any -- the source no longer has the old types
 export type StoredState = FieldMap<any>;
@@ -176,7 +177,12 @@ export class StateModel {
     });
     return {
       version: this.version,
-      schema: stringify({ ...tagged, properties: Object.fromEntries(properties) }),
+      schema: stringify({
+        ...tagged,
+        properties: Object.fromEntries(properties),
+        // A record is written with the members that it was read with, so a rollback loses none.
+        keepsUnknownMembers: true,
+      }),
     };
   }
 

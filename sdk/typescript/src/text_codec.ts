@@ -85,6 +85,8 @@ function loading(read: Pass, comparer: Comparer, general: TextCodec["parse"]) {
 /** Converts values without a declared type, as {@link plain} does. They are read as JSON. */
 export const PLAIN_JSON: FieldCodec = {
   ...loading(exactJson, ANY_COMPARER, parse),
+  // An upgrade hook reads each value by its key, so that the host knows which ones it has read.
+  loadAll: () => undefined,
   stringify(value) {
     try {
       return JSON.stringify(exactJson(value, 0));

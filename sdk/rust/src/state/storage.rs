@@ -22,7 +22,7 @@ pub(crate) fn load<T: DeserializeOwned>(key: &str) -> Option<T> {
 
 /// Reads the value of a field. One of another type ends the call.
 pub(crate) fn from_json<T: DeserializeOwned>(key: &str, json: &[u8]) -> T {
-    serde_json::from_slice(json).unwrap_or_else(|error| {
+    json::parse(json).unwrap_or_else(|error| {
         let shown = String::from_utf8_lossy(&json[..json.len().min(SHOWN_BYTES_MAX)]);
         abort(&format!(
             "the field {key} is no {}: {error}; it has {shown}",
@@ -64,7 +64,7 @@ where
     if baseline.is_some_and(is_as) {
         return;
     }
-    match json.and_then(|json| serde_json::from_slice::<T>(json.as_bytes()).map(|_| json)) {
+    match json.and_then(|json| json::parse::<T>(json.as_bytes()).map(|_| json)) {
         Ok(json) => fields::set(key, json.as_bytes()),
         Err(error) => abort(&format!("the field {key} cannot be stored: {error}")),
     }

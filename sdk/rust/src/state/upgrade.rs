@@ -55,7 +55,8 @@ impl StoredState {
         storage::store(key, value, None);
     }
 
-    /// Deletes a field, or all entries of the map or list with this name.
+    /// Deletes a field, or all entries of the map or list with this name. The upgrade fails if the
+    /// hook has not read them, unless a deployment has given them up with `--lose-state`.
     pub fn remove(&mut self, key: &str) {
         storage::delete(key);
         if !key.contains('/') {

@@ -6,7 +6,7 @@ use oprc_types::id::MethodName;
 use oprc_types::json::without_byte_order_mark;
 use oprc_types::wire::PayloadForm;
 use oprc_wasm::CallContext;
-use oprc_wasm::value::is_json;
+use oprc_wasm::value::{DEPTH_MAX, is_deeper_than, is_json};
 
 use crate::components::class_registry::LoadedClass;
 
@@ -52,7 +52,14 @@ pub(crate) fn arguments(
         return Ok(Bytes::from_static(b"[]"));
     }
     let is_arguments = |text: &str| text.starts_with(['[', '{']) && is_json(text);
-    if form == PayloadForm::Json && str::from_utf8(json).is_ok_and(is_arguments) {
+    let text = str::from_utf8(json).unwrap_or_default();
+    if form == PayloadForm::Json && is_arguments(text) {
+        // The arguments are inside the first level.
+        if is_deeper_than(text, DEPTH_MAX + 1) {
+            let detail =
+                format!("an argument is nested too deeply; a value has up to {DEPTH_MAX} levels");
+            return Err(Problem::not_run(Code::Invalid, detail).public());
+        }
         return Ok(body.slice_ref(json));
     }
     invalid(

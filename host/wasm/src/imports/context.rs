@@ -37,10 +37,15 @@ impl context::Host for StoreData {
 
     fn abort(&mut self, kind: AbortKind, message: String, stack: String) -> wasmtime::Result<()> {
         let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
-        let mut problem = match kind {
-            AbortKind::Trap => Problem::new(Code::Trap, message),
-            AbortKind::InvalidArgument => Problem::new(Code::Invalid, message).public(),
-            AbortKind::Misuse => Problem::new(Code::Invalid, message),
+        let mut problem = match (kind, self.memory.exceeded()) {
+            (AbortKind::Misuse, _) => Problem::new(Code::Invalid, message),
+            // An interpreter turns a refused allocation into an exception, which ends here.
+            (_, Some(mut exceeded)) => {
+                exceeded.detail = format!("{}: {message}", exceeded.detail);
+                exceeded
+            }
+            (AbortKind::Trap, None) => Problem::new(Code::Trap, message),
+            (AbortKind::InvalidArgument, None) => Problem::new(Code::Invalid, message).public(),
         };
         problem.backtrace = stack.chars().take(STACK_CHARS_MAX).collect();
         Err(problem.into())

@@ -18,13 +18,8 @@ pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
     if let Some(problem) = error.downcast_ref::<Problem>() {
         return problem.clone();
     }
-    if data.memory.denied {
-        let detail = format!(
-            "the method exceeded its memory limit of {} MiB",
-            data.memory.mib_max()
-        );
-        return Problem::new(Code::MemoryLimit, detail)
-            .hint("raise memory_mib in the manifest, or use less");
+    if let Some(problem) = data.memory.exceeded() {
+        return problem;
     }
     if error.is::<PoolConcurrencyLimitError>() {
         return busy("too many functions run at the same time");

@@ -1,6 +1,6 @@
 //! Limits the memory of one guest to `memory_mib`, and counts it in the permit of its call.
 
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiter;
 
@@ -44,7 +44,7 @@ pub(crate) struct MemoryLimiter {
     /// `None` until [`Self::begin_call`].
     permit: Option<CallPermit>,
     /// The guest requested more than its own limit, or the system had none left.
-    pub(crate) denied: bool,
+    denied: bool,
 }
 
 impl MemoryLimiter {
@@ -83,6 +83,16 @@ impl MemoryLimiter {
     /// The memory limit of the call in MiB.
     pub(crate) fn mib_max(&self) -> usize {
         self.bytes_max / MIB
+    }
+
+    /// The problem of a failed run, if the guest was refused memory in it.
+    pub(crate) fn exceeded(&self) -> Option<Problem> {
+        self.denied.then(|| {
+            let mib = self.mib_max();
+            let detail = format!("the method exceeded its memory limit of {mib} MiB");
+            Problem::new(Code::MemoryLimit, detail)
+                .hint("raise memory_mib in the manifest, or use less")
+        })
     }
 
     /// Returns whether another call in this instance could still allocate half of its limit.

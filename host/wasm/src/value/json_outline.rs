@@ -3,6 +3,10 @@
 
 use memchr::memchr2;
 
+/// The levels of arrays and objects that a value can have. It limits the stack of a validation, and
+/// the SDKs read and store values up to the same depth.
+pub const DEPTH_MAX: usize = 128;
+
 /// A valid JSON text.
 pub(super) struct Outline<'j> {
     text: &'j str,
@@ -100,6 +104,28 @@ impl<'j> Iterator for Children<'j> {
         let name = if self.is_object { self.token()? } else { "" };
         Some((name, self.token()?))
     }
+}
+
+/// Returns whether the valid JSON text `json` has more than `levels` levels of arrays and objects.
+pub fn is_deeper_than(json: &str, levels: usize) -> bool {
+    let bytes = json.as_bytes();
+    // Each level takes two brackets.
+    if bytes.len() <= 2 * levels {
+        return false;
+    }
+    let mut depth = 0_usize;
+    let mut position = 0;
+    while let Some(byte) = bytes.get(position) {
+        position += 1;
+        match byte {
+            b'"' => position = string_end(bytes, position),
+            b'[' | b'{' if depth == levels => return true,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    false
 }
 
 /// The offset behind the closing quote of the string whose content begins at `position`.

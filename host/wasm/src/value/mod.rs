@@ -41,6 +41,7 @@ mod wit_types;
 
 pub(crate) use declared::DeclaredTypes;
 pub use field_types::FieldTypes;
+pub use json_outline::{DEPTH_MAX, is_deeper_than};
 pub use json_text::is_json;
 pub(crate) use json_to_wit::{ArgumentMemory, json_value};
 pub use signature::NOTHING_WRITTEN;

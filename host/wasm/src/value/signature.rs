@@ -16,6 +16,7 @@ use oprc_types::wit_types::{NamedItems, abbreviate_json};
 use wasmtime::component::Val;
 
 use super::declared::DeclaredTypes;
+use super::json_outline::{DEPTH_MAX, is_deeper_than};
 use super::json_text::{ValueError, describe, excerpt, for_each_child, is_json};
 use super::json_to_wit::{ArgumentMemory, bytes_value, decode, list_fields};
 use super::path::ValuePath;
@@ -156,6 +157,13 @@ impl Signature {
         json: &str,
         memory: &mut ArgumentMemory,
     ) -> Result<Val, ValueError> {
+        // Also for a type that allows any JSON, whose value nothing else looks into.
+        if is_deeper_than(json, DEPTH_MAX) {
+            let (name, _) = self.param(index);
+            return Err(ValueError(format!(
+                "{name}: nested too deeply; a value has up to {DEPTH_MAX} levels"
+            )));
+        }
         let (name, ty) = &self.params[index];
         match &self.declared {
             Some(declared) => declared.decode_argument(index, json, ty, memory),

@@ -160,13 +160,25 @@ fn recursive_type_has_limits_of_depth_and_work() {
     let list = json!({ "type": "array", "items": { "$ref": "#/$defs/T" } });
     let nested = |levels, inner| format!("{}{inner}{}", "[".repeat(levels), "]".repeat(levels));
     assert!(argument(&list, &nested(128, "")).is_ok());
-    assert!(
-        argument(&list, &nested(10_000, ""))
-            .unwrap_err()
-            .ends_with("nested too deeply")
-    );
+    assert!(argument(&list, &nested(10_000, "")).is_err());
     // Each level doubles the attempts.
     assert!(argument(&json!({ "anyOf": [list, list] }), &nested(60, "1")).is_err());
+}
+
+#[test]
+fn argument_of_any_type_has_up_to_128_levels() {
+    let nested = |levels| {
+        let brackets = "[".repeat(300);
+        let [open, close] = [r#"{"a":"#, "}"].map(|part| part.repeat(levels));
+        format!(r#"{open}"{brackets}"{close}"#)
+    };
+    for schema in [json!({}), json!({ "type": "object" })] {
+        assert!(argument(&schema, &nested(128)).is_ok());
+        assert_eq!(
+            argument(&schema, &nested(129)).unwrap_err(),
+            "newValue: nested too deeply; a value has up to 128 levels"
+        );
+    }
 }
 
 #[test]

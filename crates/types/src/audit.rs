@@ -33,11 +33,13 @@ pub fn describe(op: &Op, initiator: &Initiator) -> Vec<AuditedOperation> {
             deploy.classes.iter().map(one).collect()
         }
         Op::Promote(request) => of_classes("promote-canary", &request.classes, Value::Null),
-        Op::RollBack(request) => of_classes(
-            "roll-back",
-            &request.classes,
-            json!({ "to": request.version }),
-        ),
+        Op::RollBack(request) => {
+            let mut details = json!({ "to": request.version });
+            if !request.lose_state.is_empty() {
+                details["lose_state"] = json!(request.lose_state);
+            }
+            of_classes("roll-back", &request.classes, details)
+        }
         op => of_one_subject(op).into_iter().collect(),
     };
     for operation in &mut operations {

@@ -123,6 +123,9 @@ pub enum Feature {
     LastRollback,
     /// Copies of objects: a write can skip the triggers, and a listing of fields counts the timers.
     ObjectCopies,
+    /// State migrations and rollbacks need consent to lose stored values, and restores accept what
+    /// a method can store.
+    StoredValueChecks,
 }
 
 impl Feature {
@@ -135,6 +138,7 @@ impl Feature {
             | Self::NestedAuthorization
             | Self::ExpiringReads
             | Self::FirstIssuer
+            | Self::StoredValueChecks
             | Self::BackupTimes
             | Self::LastRollback
             | Self::ObjectCopies

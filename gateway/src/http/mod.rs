@@ -27,6 +27,6 @@ pub(crate) use self::media_type::{
 pub(crate) use self::page::{Listing, Page, PageParams};
 pub(crate) use self::page_token::{ListingKind, other_listing};
 pub(crate) use self::path::{Path, Segment};
-pub(crate) use self::prefer::{Prefer, accepted, prefers_async};
+pub(crate) use self::prefer::{Prefer, PreferLenient, accepted, prefers_async, prefers_lenient};
 pub(crate) use self::query::{ConsistencyParam, Query};
 pub(crate) use self::response::{JSON, OCTETS, Octets, bytes, header_value, with_staleness};

@@ -36,6 +36,30 @@ pub(crate) fn prefers_async(headers: &HeaderMap) -> bool {
     })
 }
 
+/// The header `Prefer` of the write of an object, for the OpenAPI document.
+pub(crate) struct PreferLenient;
+
+impl IntoParams for PreferLenient {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        let text = "Send `handling=lenient` (RFC 7240) for values from a backup or an export. The check against the \
+            declared state then accepts all that a method can store, such as undeclared members.";
+        vec![header("Prefer", ".*", text)]
+    }
+}
+
+/// Whether the request has the preference `handling=lenient`.
+pub(crate) fn prefers_lenient(headers: &HeaderMap) -> bool {
+    headers.get_all(PREFER).iter().any(|value| {
+        let mut preferences = value.to_str().unwrap_or_default().split(',');
+        preferences.any(|preference| {
+            let preference = preference.split(';').next().unwrap_or_default();
+            let (name, value) = preference.split_once('=').unwrap_or_default();
+            name.trim().eq_ignore_ascii_case("handling")
+                && value.trim().trim_matches('"') == "lenient"
+        })
+    })
+}
+
 /// The answer to the preference: 202 with the present `state`, whose path is `location`.
 pub(crate) fn accepted(state: impl IntoResponse, location: String) -> Result<Response> {
     let headers = [

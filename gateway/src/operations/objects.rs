@@ -59,6 +59,8 @@ pub(crate) struct ObjectWrite {
     /// The values are not checked against the declared state.
     force: bool,
     skips_triggers: bool,
+    /// That check accepts all that a method can store.
+    is_lenient: bool,
     /// What the audit log records in place of this write.
     batch: Option<String>,
 }
@@ -74,6 +76,7 @@ impl ObjectWrite {
             precondition: None,
             force: false,
             skips_triggers: false,
+            is_lenient: false,
             batch: None,
         }
     }
@@ -135,6 +138,11 @@ impl ObjectWrite {
         }
     }
 
+    /// The same write, whose values with `is_lenient` come from a backup or an export.
+    pub(crate) fn lenient(self, is_lenient: bool) -> Self {
+        Self { is_lenient, ..self }
+    }
+
     /// The same write as a part of the batch with this name.
     ///
     /// # Errors
@@ -174,6 +182,10 @@ pub(crate) async fn apply_write(
     if write.skips_triggers {
         Box::pin(check_skipping_triggers(context, class)).await?;
     }
+    let is_lenient = write.is_lenient && {
+        let version = context.load_catalog().await?.version();
+        version.has(Feature::StoredValueChecks)
+    };
     let request = WriteObject {
         class: class.to_string(),
         object: object.to_string(),
@@ -184,6 +196,7 @@ pub(crate) async fn apply_write(
         object_expires_at_ms: write.object_expires_at_ms,
         force: write.force,
         skips_triggers: write.skips_triggers,
+        is_lenient,
         revision: 0,
         invocation: id.invocation.clone(),
         keyed: id.from_client,

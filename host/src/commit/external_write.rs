@@ -266,7 +266,7 @@ pub(crate) fn write_set_of_write(
     detach(&mut change.writes, write.encoded_len());
     check_state_version(builder.class, snapshot, &change)?;
     if !write.force {
-        checks.check(builder.class, &change.writes)?;
+        checks.check(builder.class, &change.writes, write.is_lenient)?;
     }
     let expirations = expirations(write, snapshot, &mut change)?;
     let mut write_set = if write.skips_triggers {

@@ -100,11 +100,11 @@ impl ClassRegistry {
         paused: ClassPatterns,
     ) -> Self {
         Self {
+            field_checks: FieldChecks::new(odgm.clone()),
             odgm,
             runtime,
             fetcher,
             secret_keys,
-            field_checks: FieldChecks::default(),
             paused,
             loaded: RwLock::default(),
             deployed: Mutex::default(),

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::callees::check_callees;
 use super::context::DeployContext;
+use super::state_loss::{canary_refusal, record_consent};
 use super::trigger_targets::rejected_triggers;
 use crate::components::class_registry::{component_missing, egress_policy};
 
@@ -66,6 +67,7 @@ pub(super) async fn check_deployment(
     let versions = planned.as_deref().unwrap_or_default();
     for (part, warnings) in deploy.classes.iter().zip(&mut warnings) {
         if let Some(next) = versions.iter().find(|it| it.class.name == part.class) {
+            refusals.extend(canary_refusal(&host.odgm.catalog().view(), next, part));
             let rejected = rejected_triggers(&host.odgm.catalog().view(), versions, &next.class);
             if deploy.force {
                 warnings.extend(rejected.into_iter().map(|problem| problem.detail));
@@ -184,7 +186,10 @@ async fn check_revision(
     egress_policy(&deploy.settings)?;
     check_against_methods(&class, &deploy.settings, &methods, generic)?;
     component.check_calls(&class, &deploy.settings)?;
-    let state = Box::pin(component.describe_state(&class, &deploy.settings)).await?;
+    let mut state = Box::pin(component.describe_state(&class, &deploy.settings)).await?;
+    if let Some(state) = &mut state {
+        record_consent(host, &class, state, &deploy.lose_state)?;
+    }
     fit_indexes_to_state(&mut deploy.settings.indexes, state.as_ref())?;
     Ok(NewRevision {
         class,

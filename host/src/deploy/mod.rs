@@ -20,6 +20,7 @@ mod distribution;
 mod indexes;
 mod message_trial;
 mod operations;
+mod state_loss;
 mod trigger_targets;
 mod upgrade_trial;
 mod workflow_trial;

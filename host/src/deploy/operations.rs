@@ -22,6 +22,7 @@ use super::deployments::{NewDeployment, Progress};
 use super::distribution::distribute;
 use super::indexes::build_indexes;
 use super::message_trial::try_messages;
+use super::state_loss::check_rollback;
 use super::trigger_targets::rejected_triggers;
 use super::upgrade_trial::try_upgrades;
 use super::workflow_trial::{judge, may_pause_workflows, try_workflows};
@@ -274,7 +275,9 @@ pub(crate) async fn roll_back(
         class: target.name,
         to: target.version,
     };
-    let changes = targets.into_iter().map(change).collect();
+    let changes: Vec<_> = targets.into_iter().map(change).collect();
+    let planned = catalog.preview(changes.clone(), now_ms())?;
+    check_rollback(&catalog.view(), &planned, &request.lose_state)?;
     Box::pin(redeploy(
         host,
         changes,

@@ -263,6 +263,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         team: class.team,
         class_version: class.class.version,
         state_version: class.class.state_version(),
+        given_up: (class.class.state.as_ref()).and_then(|state| state.given_up.clone()),
         method: call.method.clone(),
         payload: invoke.payload.clone(),
         form: invoke.form(),

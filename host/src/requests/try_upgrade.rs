@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use futures::future::try_join_all;
 use oprc_odgm::{PrepareRows, TriedUpgrade};
-use oprc_types::catalog::Index;
+use oprc_types::catalog::{GivenUpFields, Index};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::limits::MIB;
@@ -55,8 +55,11 @@ pub(crate) async fn try_upgrade(
         next: Some(last.position.clone()),
     };
 
-    // The hook can read the configuration in the settings.
-    let hook = Digest::of(&[&next.digest[..], &next.settings.encode_to_vec()].concat());
+    // The hook can read the configuration in the settings, and its success depends on the consent.
+    let given_up = next.state.as_ref().and_then(|it| it.given_up.as_ref());
+    let given_up = given_up.map(GivenUpFields::encode_to_vec);
+    let settings = next.settings.encode_to_vec();
+    let hook = Digest::of(&[&next.digest[..], &settings, &given_up.unwrap_or_default()].concat());
     let hook = Bytes::from(hook.to_string());
     let unprepared = outdated.iter().filter(|it| it.prepared_by != hook);
     let unprepared: Vec<_> = unprepared.collect();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{Canary, Class};
+use oprc_types::catalog::{Canary, Class, StateShape};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
 use oprc_types::wire::{Deployed, PruneVersions};
@@ -202,6 +202,13 @@ pub(super) fn is_same(class: &Class, deploy: &DeployRecord) -> bool {
         && class.methods == deploy.methods
         && class.generic == deploy.generic
         && class.serves_http == deploy.serves_http
+        && given_up_names(class.state.as_ref()) == given_up_names(deploy.state.as_ref())
+}
+
+/// A new consent needs a new version, whose upgrade hook may then delete these fields.
+fn given_up_names(state: Option<&StateShape>) -> &[String] {
+    let given_up = state.and_then(|state| state.given_up.as_ref());
+    given_up.map_or(&[], |fields| &fields.names)
 }
 
 /// The operator must decide what happens to the canary before the class can change.

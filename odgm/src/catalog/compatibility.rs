@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use oprc_types::catalog::{Class, Method, STATE_VERSION_FIELD, StateShape};
+use oprc_types::catalog::{Class, GivenUpFields, Method, STATE_VERSION_FIELD, StateShape};
 use oprc_types::error::{Code, Problem};
 use oprc_types::loose_names;
 use oprc_types::wire::ClassDeployment;
@@ -91,7 +91,10 @@ pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), P
     }
 
     let Class { name, version, .. } = before;
-    let flags: Vec<_> = lost.keys().map(|field| consent_flag(name, field)).collect();
+    let flags: Vec<_> = lost
+        .keys()
+        .map(|field| GivenUpFields::flag(name, field))
+        .collect();
     let reasons: Vec<_> = lost.into_values().collect();
     let detail = format!(
         "what version {version} of class {name} has stored would be lost or misread: {}",
@@ -104,17 +107,6 @@ pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), P
         flags.join(" ")
     );
     Err(Problem::new(Code::Conflict, detail).hint(hint))
-}
-
-/// The flag that gives up a field, as it is typed into a shell.
-fn consent_flag(class: &str, field: &str) -> String {
-    if field
-        .chars()
-        .all(|c| c.is_alphanumeric() || "_-".contains(c))
-    {
-        return format!("--lose-state {class}.{field}");
-    }
-    format!("--lose-state '{class}.{}'", field.replace('\'', r"'\''"))
 }
 
 /// Rejects a rollback to a lower state version. Its code could not run on the objects that were

@@ -246,6 +246,7 @@ impl ObjectWriter {
             None => PartEffect::Create,
         };
         let mut body = Part::default();
+        body.was_stored = true;
         for field in &part.fields {
             let expires_at_ms = part.expires_at_ms.get(&field.key).copied();
             body.set(&field.key, &field.value, expires_at_ms);

@@ -56,6 +56,9 @@ pub(crate) struct RollbackArgs {
     /// default, so a repeated command changes nothing.
     #[arg(long, value_name = "VERSION", requires = "class", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) to: Option<u64>,
+    /// Let the earlier code drop the newer members of this field's records; can be repeated
+    #[arg(long, value_name = "CLASS.FIELD")]
+    pub(crate) lose_state: Vec<String>,
     /// Roll back even if waiting workflows would pause in the earlier code
     #[arg(long)]
     pub(crate) pause_workflows: bool,
@@ -179,10 +182,16 @@ pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()>
     let RollbackArgs {
         of,
         to,
+        lose_state,
         pause_workflows,
         fail_messages,
     } = args;
-    let body = json!({ "classes": of.classes()?, "to": to, "pause_workflows": pause_workflows });
+    let mut body =
+        json!({ "classes": of.classes()?, "to": to, "pause_workflows": pause_workflows });
+    // An older server rejects the member.
+    if !lose_state.is_empty() {
+        body["lose_state"] = json!(lose_state);
+    }
     let results = change(client, "rollback", &with_consent(body, fail_messages)).await?;
 
     let target = to.map_or("the previous version".into(), |to| format!("version {to}"));

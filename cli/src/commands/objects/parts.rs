@@ -20,6 +20,10 @@ pub(crate) struct Part {
     fields: Map<String, Value>,
     expires_at_ms: BTreeMap<String, Option<u64>>,
     pub(crate) object_expires_at_ms: Option<u64>,
+    /// The values come from a backup or an export, and not from a file of another origin. So the
+    /// server is to accept all that a method can store.
+    #[serde(skip)]
+    pub(crate) was_stored: bool,
 }
 
 /// What all writes of one command have in common.
@@ -81,6 +85,7 @@ impl Part {
         let request = |method| {
             let request = client.request(method, &path).query("batch", [&batch.name]);
             let request = request.switch("skip_triggers", batch.skips_triggers);
+            let request = request.header("prefer", self.was_stored.then_some("handling=lenient"));
             request.switch("force", batch.force).json(&self)
         };
         match effect {

@@ -144,6 +144,7 @@ impl Class {
             state: self.state.as_ref().map(|state| StateShape {
                 version: state.version,
                 schema: String::new(),
+                given_up: state.given_up.clone(),
             }),
             ..*self
         }

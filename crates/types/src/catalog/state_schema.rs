@@ -5,7 +5,7 @@
 //! needs a new one that reads it. The keywords that count are those of `docs/reference/values.md`;
 //! others are ignored.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ptr;
 
 use serde_json::Value;
@@ -492,4 +492,94 @@ impl Comparison {
             Some(format!(".{name} is new and has no default"))
         })
     }
+}
+
+/// A search for the members of stored records that other code reads without declaring them. Unlike
+/// [`Comparison`], it skips the values that the other code cannot read at all, such as a new case
+/// of an enum: reading those fails, so no write can drop a part of them.
+#[derive(Default)]
+pub(super) struct MemberSearch {
+    /// The pairs of nodes that drop nothing or are being searched, by their addresses.
+    visited: HashSet<[usize; 2]>,
+    steps: usize,
+}
+
+impl MemberSearch {
+    /// Returns the path of a dropped member for each field that has one.
+    pub(super) fn of_fields(stored: Schema<'_>, read: Schema<'_>) -> BTreeMap<String, String> {
+        let mut search = Self::default();
+        let paths = stored.properties().filter_map(|(name, field)| {
+            let reader = read.with(read.node["properties"].get(name)?);
+            let path = search.in_schemas(field, reader, 0)?;
+            Some((name.to_owned(), format!("{name}{path}")))
+        });
+        paths.collect()
+    }
+
+    fn in_schemas(&mut self, stored: Schema<'_>, read: Schema<'_>, depth: usize) -> Option<String> {
+        let pair = [stored.node, read.node].map(|node| ptr::from_ref(node).addr());
+        if stored.node.is_null() || !self.visited.insert(pair) {
+            return None;
+        }
+        let readers = read.alternatives();
+        let path = stored.alternatives().into_iter().find_map(|value| {
+            if !matches!(value.kind, "array" | "object") {
+                return None;
+            }
+            let mut first_path = None;
+            for reader in &readers {
+                self.steps += 1;
+                if self.steps > STEPS_MAX || depth > DEPTH_MAX {
+                    return Some(" (too complex to compare)".to_owned());
+                }
+                if reader.reads(value) && is_same_case(value.schema, reader.schema) {
+                    let path = self.in_parts(value.schema, reader.schema, depth + 1)?;
+                    first_path.get_or_insert(path);
+                }
+            }
+            first_path
+        });
+        if path.is_some() {
+            self.visited.remove(&pair);
+        }
+        path
+    }
+
+    /// Searches the items or members of two arrays or objects.
+    fn in_parts(&mut self, stored: Schema<'_>, read: Schema<'_>, depth: usize) -> Option<String> {
+        let mut part = |step: &str, stored, read| {
+            let path = self.in_schemas(stored, read, depth)?;
+            Some(format!("{step}{path}"))
+        };
+        let in_member =
+            stored.properties().find_map(|(name, member)| {
+                match read.node["properties"].get(name) {
+                    Some(reader) => part(&format!(".{name}"), member, read.with(reader)),
+                    None if entries(read).node.is_object() || *entries(read).node == true => None,
+                    None => Some(format!(".{name}")),
+                }
+            });
+        let tuples = stored.list("prefixItems").iter();
+        let mut tuples = tuples.zip(read.list("prefixItems")).enumerate();
+        in_member
+            .or_else(|| {
+                tuples.find_map(|(index, (item, reader))| {
+                    part(&format!("[{index}]"), stored.with(item), read.with(reader))
+                })
+            })
+            .or_else(|| part("[]", stored.child("items"), read.child("items")))
+            .or_else(|| part("[]", entries(stored), entries(read)))
+    }
+}
+
+/// Whether two records can be the same case of a union: `stored` has the members that `read`
+/// requires, and their constant members agree.
+fn is_same_case(stored: Schema<'_>, read: Schema<'_>) -> bool {
+    read.properties().all(|(name, member)| {
+        let Some(own) = stored.node["properties"].get(name) else {
+            return !read.requires(name);
+        };
+        let constants = own.get("const").zip(member.node.get("const"));
+        constants.is_none_or(|(own, expected)| own == expected)
+    })
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::state_schema::{Comparison, Schema};
+use super::given_up_fields::GivenUpFields;
+use super::state_schema::{Comparison, MemberSearch, Schema};
 use crate::error::{Code, Problem};
 use crate::limits::KIB;
 
@@ -28,6 +29,10 @@ pub struct StateShape {
     /// A JSON Schema whose properties are the fields of an object.
     #[prost(string, tag = "2")]
     pub schema: String,
+    /// The fields that the upgrade hook may delete without reading them. `None` if the version was
+    /// deployed before `Feature::StoredValueChecks`; its hook may delete any field.
+    #[prost(message, optional, tag = "3")]
+    pub given_up: Option<GivenUpFields>,
 }
 
 impl StateShape {
@@ -36,7 +41,11 @@ impl StateShape {
     /// # Errors
     /// `invalid-component` for the version 0, and for a schema that is too large or no JSON object.
     pub fn new(version: u32, schema: String) -> Result<Self, Problem> {
-        let shape = Self { version, schema };
+        let shape = Self {
+            version,
+            schema,
+            given_up: None,
+        };
         let fault = if version == 0 {
             "the version 0; versions begin with 1".to_owned()
         } else if shape.schema.len() > SCHEMA_BYTES_MAX {
@@ -65,6 +74,20 @@ impl StateShape {
         let stored = self.document();
         let read = next.document();
         Comparison::default().of_fields(Schema::root(&stored), Schema::root(&read))
+    }
+
+    /// Finds the members that code with this shape can store, and that code with the shape `reader`
+    /// would drop when it writes their record. Returns the path of one such member for each field.
+    ///
+    /// A field that `reader` lacks stays stored, and so does not count. The result is empty if the
+    /// schema of `reader` has `"keepsUnknownMembers": true`.
+    pub fn members_dropped_by(&self, reader: &Self) -> BTreeMap<String, String> {
+        let stored = self.document();
+        let read = reader.document();
+        if read["keepsUnknownMembers"] == true {
+            return BTreeMap::new();
+        }
+        MemberSearch::of_fields(Schema::root(&stored), Schema::root(&read))
     }
 
     pub(crate) fn document(&self) -> Value {
@@ -118,6 +141,59 @@ mod tests {
         );
         assert!(shape(&json!({})).breaking_changes(&after).is_empty());
         assert_eq!(after.fields()["amount"], "number");
+    }
+
+    fn record(members: &Value, required: &[&str]) -> Value {
+        json!({ "type": "object", "properties": members, "required": required })
+    }
+
+    fn dropped(newer: &Value, older: &Value) -> String {
+        let [newer, older] = [newer, older].map(|field| shape(&json!({ "f": field })));
+        newer.members_dropped_by(&older).into_values().collect()
+    }
+
+    #[test]
+    fn older_code_drops_a_new_member_at_any_depth() {
+        let text = json!({ "type": "string" });
+        let older = record(&json!({ "name": text }), &["name"]);
+        let newer = record(&json!({ "name": text, "email": text }), &["name"]);
+        let nested = |item: &Value| {
+            let optional = json!({ "anyOf": [{ "type": "null" }, item] });
+            let map = json!({ "type": "object", "additionalProperties": optional });
+            let tuple = json!({ "type": "array", "prefixItems": [text, map] });
+            json!({ "type": "array", "items": record(&json!({ "pair": tuple }), &[]) })
+        };
+        assert_eq!(dropped(&newer, &older), "f.email");
+        assert_eq!(
+            dropped(&nested(&newer), &nested(&older)),
+            "f[].pair[1][].email"
+        );
+        assert_eq!(dropped(&older, &newer), "");
+
+        let newer = shape(&json!({ "f": newer }));
+        let keeping = json!({ "properties": { "f": older }, "keepsUnknownMembers": true });
+        let keeping = StateShape::new(1, keeping.to_string()).unwrap();
+        assert!(newer.members_dropped_by(&keeping).is_empty());
+    }
+
+    #[test]
+    fn new_field_or_case_is_not_a_dropped_member() {
+        let number = json!({ "type": "number" });
+        let case = |kind: &str, member: &str| {
+            record(&json!({ "kind": { "const": kind }, member: number }), &[])
+        };
+        let (circle, square) = (case("circle", "radius"), case("square", "side"));
+        let shapes = json!({ "anyOf": [square, circle] });
+        assert_eq!(dropped(&shapes, &circle), "");
+        let node = json!({ "$ref": "#/$defs/Node" });
+        assert_eq!(dropped(&node, &node), "");
+        let without_field = shape(&json!({}));
+        let dropped_members = shape(&json!({ "f": circle })).members_dropped_by(&without_field);
+        assert!(dropped_members.is_empty());
+
+        // The new case does not hide the new member of the other case.
+        let point = record(&json!({ "kind": { "const": "circle" } }), &[]);
+        assert_eq!(dropped(&shapes, &point), "f.radius");
     }
 
     #[test]

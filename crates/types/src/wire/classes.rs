@@ -94,7 +94,7 @@ pub struct ClassDeployment {
 
 impl ClassDeployment {
     /// Gives up all stored values of a class that is under development.
-    pub const ANY_FIELD: &str = "*";
+    pub const ANY_FIELD: &str = crate::catalog::GivenUpFields::ANY;
 }
 
 /// Checks a deployment without deploying it.
@@ -155,6 +155,10 @@ pub struct Rollback {
     /// As [`Deploy::fail_messages`] (`Feature::MessageTrial`).
     #[prost(bool, tag = "12")]
     pub fail_messages: bool,
+    /// The fields whose new members the earlier code may drop, each as `CLASS.FIELD`. Needs
+    /// `Feature::StoredValueChecks`.
+    #[prost(string, repeated, tag = "10")]
+    pub lose_state: Vec<String>,
 }
 
 /// A class or canary was deployed.

@@ -96,6 +96,10 @@ pub struct WriteObject {
     /// The write fires no triggers. Needs `Feature::ObjectCopies`.
     #[prost(bool, tag = "17")]
     pub skips_triggers: bool,
+    /// The values come from a backup or an export, so the check accepts all that a method of the
+    /// class can store. Needs `Feature::StoredValueChecks`.
+    #[prost(bool, tag = "20")]
+    pub is_lenient: bool,
 }
 
 impl WriteObject {

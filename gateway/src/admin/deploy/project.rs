@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use oprc_types::access::Action;
 use oprc_types::error::excerpt;
 use oprc_types::id::ClassName;
+use oprc_types::version::Feature;
 use oprc_types::wire::{Promotion, Rollback};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -87,6 +88,9 @@ pub(crate) struct RollbackRequest {
     /// For a single class, the version to deploy again; by default the one before the current one.
     #[schema(minimum = 1)]
     to: Option<u64>,
+    /// The fields in which the earlier code may drop newer members, each as `CLASS.FIELD`.
+    #[serde(default)]
+    lose_state: Vec<String>,
     /// Switch even if waiting workflows would pause in that code.
     #[serde(default)]
     pause_workflows: bool,
@@ -122,6 +126,7 @@ pub(crate) async fn roll_back(
     Json(RollbackRequest {
         classes,
         to,
+        lose_state,
         pause_workflows,
         fail_messages,
     }): Json<RollbackRequest>,
@@ -133,7 +138,12 @@ pub(crate) async fn roll_back(
             scopes: context.caller.deployment_scopes(),
             pause_workflows,
             fail_messages,
+            lose_state,
         };
+        if !op.lose_state.is_empty() {
+            let version = context.load_catalog().await?.version();
+            version.require(Feature::StoredValueChecks, "a rollback with lose_state")?;
+        }
         if to == Some(0) {
             let detail = "to = 0 is not allowed: the first version is 1";
             return Err(ApiError::invalid(detail));

@@ -11,8 +11,8 @@ use utoipa::{IntoParams, ToSchema};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{
-    ConsistencyParam, IdempotencyKey, Json, JsonText, Path, Query, ReadCondition, ReadConditions,
-    WriteCondition, etag, with_staleness,
+    ConsistencyParam, IdempotencyKey, Json, JsonText, Path, PreferLenient, Query, ReadCondition,
+    ReadConditions, WriteCondition, etag, prefers_lenient, with_staleness,
 };
 use crate::operations::object_json::{ObjectDocument, WriteKind, WriteRequest};
 use crate::operations::objects::{DeferredDeletion, ObjectWrite, apply_write, fetch};
@@ -79,7 +79,7 @@ impl WriteParams {
 
 /// Replace all fields of an object; create it if needed
 #[utoipa::path(put, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "replaceObject",
-    params(WriteParams, WriteCondition, IdempotencyKey), request_body = WriteRequest,
+    params(WriteParams, WriteCondition, IdempotencyKey, PreferLenient), request_body = WriteRequest,
     responses(
         (status = 200, description = "The object was changed.", body = ObjectVersion,
             headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
@@ -91,17 +91,19 @@ pub(crate) async fn replace(
     Query(params): Query<WriteParams>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
+    headers: HeaderMap,
     JsonText(text): JsonText,
 ) -> Result<Response> {
     let write = ObjectWrite::of_document(&text, &class, &object, WriteKind::Replace)?;
     let write = params.apply(write)?.only_if(precondition);
+    let write = write.lenient(prefers_lenient(&headers));
     let written = apply_write(&context, &class, &object, write, &id).await?;
     respond_with_version(&class, &object, &written, id)
 }
 
 /// Set or delete some fields of an object; create it if needed
 #[utoipa::path(patch, path = "/api/v1/classes/{class}/objects/{id}", operation_id = "changeObject",
-    params(WriteParams, WriteCondition, IdempotencyKey), request_body = WriteRequest,
+    params(WriteParams, WriteCondition, IdempotencyKey, PreferLenient), request_body = WriteRequest,
     responses(
         (status = 200, description = "The object was changed.", body = ObjectVersion,
             headers(("ETag"), ("Oprc-Invocation-Id"), ("Idempotency-Replayed"))),
@@ -113,10 +115,12 @@ pub(crate) async fn change(
     Query(params): Query<WriteParams>,
     WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
+    headers: HeaderMap,
     JsonText(text): JsonText,
 ) -> Result<Response> {
     let write = ObjectWrite::of_document(&text, &class, &object, WriteKind::Merge)?;
     let write = params.apply(write)?.only_if(precondition);
+    let write = write.lenient(prefers_lenient(&headers));
     let written = apply_write(&context, &class, &object, write, &id).await?;
     respond_with_version(&class, &object, &written, id)
 }

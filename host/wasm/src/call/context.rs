@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::Team;
-use oprc_types::catalog::{ClassAccess, ClassLimits, MethodKind};
+use oprc_types::catalog::{ClassAccess, ClassLimits, GivenUpFields, MethodKind};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName};
@@ -40,6 +40,8 @@ pub struct CallContext {
     pub class_version: u64,
     /// The state version of the class. 0 if it does not declare its state.
     pub state_version: u32,
+    /// The fields that the upgrade hook may delete without reading them. `None` allows all.
+    pub given_up: Option<GivenUpFields>,
     /// The method's or function's name.
     pub method: MethodName,
     /// How it runs. For a task, `wall_ms` and `cpu_ms` of `limits` are those of tasks.
@@ -140,6 +142,7 @@ impl CallContext {
             team: None,
             class_version: 0,
             state_version: 0,
+            given_up: None,
             method: MethodName::parse(method)?,
             kind: MethodKind::Plain,
             payload: Bytes::new(),

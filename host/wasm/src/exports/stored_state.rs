@@ -76,10 +76,12 @@ impl StateExport {
             return Ok(());
         }
         data.access.set_upgrading(true);
+        data.upgrade_reads = (stored < data.call.state_version).then(Box::default);
         let upgrade = instance.get_typed_func::<(u32,), ()>(&mut *store, &self.upgrade)?;
         // boxed, so that the futures of other calls stay small
         Box::pin(upgrade.call_async(&mut *store, (stored,))).await?;
         let data = store.data_mut();
+        data.upgrade_reads = None;
         record_version(data)?;
         data.access.set_upgrading(false);
         Ok(())

@@ -142,6 +142,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/fields.scan": async | trappable,
         "oprc:odgm/fields.scan-json": async | trappable,
         "oprc:odgm/fields.collection-size": async | trappable,
+        "oprc:odgm/fields.clear-collection": async | trappable,
         "oprc:odgm/objects.get": async | trappable,
         "oprc:odgm/objects.list": async | trappable,
         "oprc:odgm/objects.count": async | trappable,

@@ -16,13 +16,32 @@ use crate::call::ObjectAccess;
 use crate::error::misuse;
 use crate::instance::StoreData;
 
+impl StoreData {
+    /// In an upgrade hook, notes that the guest reads or writes the value of a field. `missing` and
+    /// `scan-json` do not count, because the SDKs test for keys and list keys with them.
+    fn note_known(&mut self, key: &str) {
+        if let Some(reads) = &mut self.upgrade_reads {
+            reads.add(key);
+        }
+    }
+
+    fn note_page(&mut self, page: Page) -> Page {
+        for field in &page.items {
+            self.note_known(&field.key);
+        }
+        page
+    }
+}
+
 impl Host for StoreData {
     fn get(&mut self, key: String) -> Result<Option<Vec<u8>>> {
+        self.note_known(&key);
         let object = self.bound_object("fields.get")?;
         Ok(object.get(&field_key(&key, "fields.get")?)?.map(Vec::from))
     }
 
     fn get_text(&mut self, key: String) -> Result<Option<String>> {
+        self.note_known(&key);
         let operation = "fields.get-text";
         let object = self.bound_object(operation)?;
         let Some(value) = object.get(&field_key(&key, operation)?)? else {
@@ -54,6 +73,9 @@ impl Host for StoreData {
             }
             values.push(value);
         }
+        for key in &keys {
+            self.note_known(key);
+        }
         Ok(json_array(values.iter()))
     }
 
@@ -70,17 +92,20 @@ impl Host for StoreData {
     }
 
     fn set(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+        self.note_known(&key);
         let object = self.bound_object("fields.set")?;
         Ok(set(object, field_key(&key, "fields.set")?, value.into())?)
     }
 
     fn set_text(&mut self, key: String, value: String) -> Result<()> {
+        self.note_known(&key);
         let operation = "fields.set-text";
         let object = self.bound_object(operation)?;
         Ok(set(object, field_key(&key, operation)?, value.into())?)
     }
 
     fn initialize(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+        self.note_known(&key);
         let operation = "fields.initialize";
         let object = self.bound_object(operation)?;
         Ok(object.initialize(field_key(&key, operation)?, value.into())?)
@@ -88,7 +113,11 @@ impl Host for StoreData {
 
     fn delete(&mut self, key: String) -> Result<bool> {
         let object = self.bound_object("fields.delete")?;
-        Ok(object.delete(&field_key(&key, "fields.delete")?)?)
+        let existed = object.delete(&field_key(&key, "fields.delete")?)?;
+        if existed && let Some(reads) = &self.upgrade_reads {
+            reads.check_deletion(&key, &self.call)?;
+        }
+        Ok(existed)
     }
 
     async fn list(&mut self, prefix: String, after: String, limit: u32) -> Result<Page> {
@@ -96,7 +125,8 @@ impl Host for StoreData {
         let object = self.bound_object(operation)?;
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, FIELD_KEY_BYTES_MAX, operation)?;
-        scan(object, KeyRange::with_prefix(&prefix).after(&after), limit).await
+        let page = scan(object, KeyRange::with_prefix(&prefix).after(&after), limit).await?;
+        Ok(self.note_page(page))
     }
 
     async fn scan(
@@ -111,7 +141,8 @@ impl Host for StoreData {
         let object = self.bound_object(operation)?;
         let limit = page_limit(limit, operation)?;
         let keys = key_range(&prefix, &start, end.as_deref(), operation)?;
-        scan(object, keys.reversed(reverse), limit).await
+        let page = scan(object, keys.reversed(reverse), limit).await?;
+        Ok(self.note_page(page))
     }
 
     async fn scan_json(
@@ -146,14 +177,19 @@ impl Host for StoreData {
         Ok(object.collection_size(&name).await?)
     }
 
-    fn clear_collection(&mut self, name: String) -> Result<bool> {
+    async fn clear_collection(&mut self, name: String) -> Result<bool> {
         let operation = "fields.clear-collection";
-        let object = self.bound_object(operation)?;
+        self.bound_object(operation)?;
         check_collection(&name, operation)?;
+        let object = &mut *self.access;
+        if let Some(reads) = &self.upgrade_reads {
+            reads.check_clearing(&name, object, &self.call).await?;
+        }
         Ok(object.clear_collection(&name)?)
     }
 
     fn increment(&mut self, key: String, delta: i64) -> Result<i64> {
+        self.note_known(&key);
         let operation = "fields.increment";
         let object = self.bound_object(operation)?;
         let key = field_key(&key, operation)?;

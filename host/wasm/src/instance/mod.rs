@@ -11,6 +11,7 @@ mod state_version;
 mod stdio;
 mod store_data;
 mod trap;
+mod upgrade_reads;
 
 pub(crate) use event_loop::EventLoop;
 #[cfg(test)]

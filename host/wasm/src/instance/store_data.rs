@@ -21,6 +21,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 use super::primitives_state::PrimitivesState;
 use super::refusal::network_misuse;
 use super::stdio::{GuestOutput, guest_logger};
+use super::upgrade_reads::UpgradeReads;
 use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver};
 use crate::http::{
     AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
@@ -106,6 +107,8 @@ pub(crate) struct StoreData {
     pub(crate) on_wait: Option<oneshot::Sender<EndedTurn>>,
     /// The guest runs `authorize`.
     pub(crate) is_authorizing: bool,
+    /// Set while the guest runs its upgrade hook.
+    pub(crate) upgrade_reads: Option<Box<UpgradeReads>>,
     /// Standard output and error. Created with `wasi`.
     pub(super) output: Option<[GuestOutput; 2]>,
     /// Created at its first use, because seeding the random generators costs more than a small
@@ -225,6 +228,7 @@ impl StoreData {
             ends_before_effect: false,
             on_wait: None,
             is_authorizing: false,
+            upgrade_reads: None,
             output: None,
             wasi: None,
             uuids: None,

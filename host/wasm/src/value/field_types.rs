@@ -59,6 +59,24 @@ impl FieldTypes {
     /// A sentence that begins with the key, and says what is allowed and what was found, such as
     /// `lines[2].price: expected number, found string "5"`.
     pub fn check(&self, key: &str, value: &[u8]) -> Result<(), String> {
+        self.check_value(key, value, false)
+    }
+
+    /// Like [`Self::check`], for a value from a backup or an export. It accepts all that a method
+    /// can store, such as an undeclared member, or a string that does not match its `pattern`.
+    ///
+    /// # Errors
+    /// Those of [`Self::check`] for an unknown field, another JSON type, or a missing member.
+    pub fn check_leniently(&self, key: &str, value: &[u8]) -> Result<(), String> {
+        self.check_value(key, value, true)
+    }
+
+    /// Whether the class has a field with this key.
+    pub fn declares(&self, key: &str) -> bool {
+        self.type_of(key).is_ok()
+    }
+
+    fn check_value(&self, key: &str, value: &[u8], is_lenient: bool) -> Result<(), String> {
         let schema = self.type_of(key)?;
         let Some(json) = str::from_utf8(value).ok().filter(|text| is_json(text)) else {
             let found = excerpt(&String::from_utf8_lossy(value));
@@ -72,6 +90,7 @@ impl FieldTypes {
         let outline = Outline::new(json);
         let mut validation = Validation::new(&self.definitions, &self.patterns, &outline);
         validation.needs_plain_integers = true;
+        validation.is_lenient = is_lenient;
         let checked = validation.check(json, schema, &ValuePath::root(key));
         checked.map_err(|ValueError(reason)| reason)
     }

@@ -18,13 +18,11 @@ use regex::{Regex, RegexBuilder};
 use serde_json::{Number, Value};
 
 use super::json_number::JsonNumber;
-use super::json_outline::Outline;
+use super::json_outline::{DEPTH_MAX, Outline};
 use super::json_text::{JsonString, ValueError, describe, excerpt};
 use super::path::ValuePath;
 use super::string_formats::check_format;
 
-/// The nesting of a value with a recursive type. It limits the stack.
-const DEPTH_MAX: usize = 128;
 /// The work that any validation may do. A recursive union whose branches look alike would
 /// otherwise take exponential time.
 const WORK_BASE: usize = MIB;
@@ -74,6 +72,9 @@ pub(super) struct Validation<'a> {
     work_left: usize,
     /// `1.0` is no integer, as for the SDKs when they read a field.
     pub(super) needs_plain_integers: bool,
+    /// Checks only JSON types, constants and required members. The SDKs enforce no more than that
+    /// when a method stores a value, so undeclared members, bounds, patterns and formats pass.
+    pub(super) is_lenient: bool,
 }
 
 impl<'a> Validation<'a> {
@@ -90,6 +91,7 @@ impl<'a> Validation<'a> {
             depth: 0,
             work_left: WORK_BASE + WORK_PER_BYTE * outline.bytes(),
             needs_plain_integers: false,
+            is_lenient: false,
         }
     }
 
@@ -112,6 +114,15 @@ impl<'a> Validation<'a> {
                 if self.needs_plain_integers && json.contains(['.', 'e', 'E']) =>
             {
                 Err(explained("without a fraction or an exponent".to_owned()))
+            }
+            Some(JsonType::Integer | JsonType::Number | JsonType::String) if self.is_lenient => {
+                Ok(())
+            }
+            // Tags add levels that the SDKs do not count.
+            Some(JsonType::Array | JsonType::Object)
+                if self.is_lenient && self.depth == DEPTH_MAX =>
+            {
+                Ok(())
             }
             Some(JsonType::Integer | JsonType::Number) => {
                 check_number(json, schema).map_err(explained)
@@ -292,6 +303,9 @@ impl<'a> Validation<'a> {
             count += 1;
             Ok(())
         })?;
+        if self.is_lenient && schema.prefix_items.is_empty() {
+            return Ok(());
+        }
         check_count(count, schema.min_items, schema.max_items, "items")
             .map_err(|expected| ValueError(format!("{path}: expected {expected}, found {count}")))
     }
@@ -308,7 +322,7 @@ impl<'a> Validation<'a> {
                 ),
                 None => (schema.other_members(), others.insert(name.to_owned())),
             };
-            let Some(member) = member else {
+            let Some(member) = member.or(this.is_lenient.then_some(Schema::any())) else {
                 let name = excerpt(name);
                 return Err(ValueError(format!(
                     "{path}.{name}: unknown member of {schema}"
@@ -381,6 +395,7 @@ impl<'a> Validation<'a> {
             match string(name) {
                 Some(name) => visit(self, &name, child),
                 None if name.is_empty() => visit(self, "", child),
+                None if self.is_lenient => Ok(()),
                 None => Err(ValueError(format!("{path}: a name has a lone surrogate"))),
             }
         });

@@ -209,14 +209,22 @@ impl<'a> Writer<'a> {
             .state_version
             .filter(|version| *version != 1 || self.deployed.state_version > Some(1));
 
-        let mut part = Part::default();
+        // An export states the version of each object.
+        let was_stored = object.state_version.is_some();
+        let new_part = || {
+            let mut part = Part::default();
+            part.was_stored = was_stored;
+            part
+        };
+
+        let mut part = new_part();
         let mut size = RESERVED;
         for fields in object.fields()? {
             for field in fields? {
                 if size.with(&id, &field).exceeds(self.size_max) {
                     part.set(IMPORT_FIELD, b"true", None);
                     let etag = self
-                        .send(&id, mem::take(&mut part), version, effect)
+                        .send(&id, mem::replace(&mut part, new_part()), version, effect)
                         .await?;
                     *effect = PartEffect::Extend(etag);
                     size = RESERVED;

@@ -139,3 +139,36 @@ fn recursive_and_unknown_schemas_end() {
     assert_reads(&json!({ "$ref": "#/$defs/Endless" }), &["1"], &[]);
     assert_eq!(FieldTypes::new("{}").check("any", b"1"), Ok(()));
 }
+
+#[test]
+fn lenient_check_accepts_what_a_method_can_store() {
+    let node = json!({ "$ref": "#/$defs/Node" });
+    let deep = format!("{}{{}}{}", r#"{"next":"#.repeat(200), "}".repeat(200));
+    for (schema, value) in [
+        (&node, r#"{"next":{"email":"a"}}"#),
+        (&node, r#"{"\ud800":1}"#),
+        (&node, deep.as_str()),
+        (&json!({ "type": "string", "pattern": "^a" }), r#""b""#),
+        (&json!({ "type": "integer", "maximum": 5 }), "6"),
+        (&json!({ "type": "number", "format": "decimal" }), "1E+999"),
+        (&json!({ "type": "array", "minItems": 1 }), "[]"),
+        (
+            &json!({ "type": "string", "format": "date-time" }),
+            r#""+275760-09-13T00:00:00.000Z""#,
+        ),
+    ] {
+        let types = types(&json!({ "f": schema }));
+        assert!(types.check("f", value.as_bytes()).is_err(), "{value}");
+        assert_eq!(types.check_leniently("f", value.as_bytes()), Ok(()));
+    }
+
+    let types = types(&json!({ "f": { "$ref": "#/$defs/Options" } }));
+    for (key, value) in [
+        ("f", r#"{"volume":"1","bass":2}"#),
+        ("f", r#"{"volume":1}"#),
+        ("g", "1"),
+    ] {
+        let checked = types.check_leniently(key, value.as_bytes());
+        assert!(checked.is_err(), "{value}");
+    }
+}

@@ -13,6 +13,7 @@ mod projects;
 mod rust_sdk;
 mod schemas;
 mod sdk_update;
+mod stored_values;
 mod values;
 
 use std::fs;

@@ -92,12 +92,50 @@ impl Language {
         self.build_into(&BUILT[self as usize], false)
     }
 
-    fn build_into(self, built: &OnceLock<Components>, is_tuned: bool) -> &Components {
+    /// Builds a component of each source, which has the class `class`.
+    pub(super) fn build_sources<const N: usize>(
+        self,
+        class: &str,
+        sources: [String; N],
+    ) -> [Bytes; N] {
+        self.require_tools();
+        let folder = empty_folder(&format!("sdk-{self:?}-{class}"));
+        let project = &self.new_project(&folder);
+        shell(project, "rm -rf test");
+        let components = sources.map(|source| {
+            let write = |main| fs::write(project.join(main), &source).unwrap();
+            let component = match self {
+                Self::Rust => {
+                    write("src/lib.rs");
+                    let locked = Project::at(project);
+                    return fs::read(project.join(build_rust(&locked))).unwrap().into();
+                }
+                Self::TypeScript => {
+                    write("src/index.ts");
+                    build_once(project, "npm run build", true)
+                }
+                Self::Python => {
+                    write("app.py");
+                    let command = format!(".venv/bin/python -m oprc_sdk.build {class}");
+                    build_once(project, &command, true)
+                }
+            };
+            fs::read(project.join(component)).unwrap().into()
+        });
+        fs::remove_dir_all(&folder).unwrap();
+        components
+    }
+
+    fn require_tools(self) {
         match self {
             Self::Rust => {}
             Self::TypeScript => require_program("node", &["-e", NODE_VERSION_CHECK]),
             Self::Python => require_program("python3", &["-c", PYTHON_VERSION_CHECK]),
         }
+    }
+
+    fn build_into(self, built: &OnceLock<Components>, is_tuned: bool) -> &Components {
+        self.require_tools();
         built.get_or_init(|| {
             let folder = empty_folder(&format!("sdk-{self:?}-{is_tuned}"));
             let components = self.build_in(&folder, is_tuned);

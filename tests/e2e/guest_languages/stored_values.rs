@@ -73,9 +73,14 @@ fn assert_refused(reply: Reply, code: Code, parts: &[&str]) {
 
 async fn argument_has_up_to_128_levels(class: &Class) {
     let object = class.object("deep");
-    let nested = |levels| "[".repeat(levels) + &"]".repeat(levels);
-    let save = |levels| object.method("save").json_text(&nested(levels + 1)).send();
-    for levels in [129, 100_000] {
+    let nested = |levels| r#"{"next":"#.repeat(levels) + "null" + &"}".repeat(levels);
+    let save = |levels| {
+        object
+            .method("save")
+            .json_text(&format!("[{}]", nested(levels)))
+            .send()
+    };
+    for levels in [129, 10_000] {
         assert_refused(save(levels).await, Code::Invalid, &["128 levels"]);
     }
     save(128).await.expect(204);

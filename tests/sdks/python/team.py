@@ -1,5 +1,4 @@
 from dataclasses import dataclass, field
-from typing import Any
 
 from oprc_sdk import FieldMap
 
@@ -11,20 +10,25 @@ class Member:
 
 
 @dataclass
+class Node:
+    next: "Node | int | None"
+
+
+@dataclass
 class Team:
     members: FieldMap[Member] = field(default_factory=FieldMap)
     notes: FieldMap[str] = field(default_factory=FieldMap)
     total: int = 0
-    body: Any = None
+    body: Node | int = 0
     motto: str = ""
 
     def join(self, name: str) -> None:
         self.members[name] = Member(name)
 
-    def save(self, body: Any) -> None:
+    def save(self, body: Node) -> None:
         self.body = body
 
-    def load(self) -> Any:
+    def load(self) -> Node | int:
         return self.body
 
     def hoard(self, mib: int) -> int:

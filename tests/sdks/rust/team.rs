@@ -12,9 +12,10 @@ struct Member {
     email: Option<String>,
 }
 
-/// Nested arrays.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
-struct Nest(Vec<Nest>);
+struct Node {
+    next: Option<Box<Node>>,
+}
 
 #[oprc::class]
 #[derive(Default)]
@@ -22,7 +23,7 @@ struct Team {
     members: FieldMap<Member>,
     notes: FieldMap<String>,
     total: u32,
-    body: Nest,
+    body: Node,
     motto: String,
 }
 
@@ -37,11 +38,11 @@ impl Team {
         self.members.insert(name, member);
     }
 
-    pub fn save(&mut self, body: Nest) {
+    pub fn save(&mut self, body: Node) {
         self.body = body;
     }
 
-    pub fn load(&self) -> Nest {
+    pub fn load(&self) -> Node {
         self.body.clone()
     }
 

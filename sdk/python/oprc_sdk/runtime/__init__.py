@@ -29,6 +29,9 @@ __all__ = [
 
 T = TypeVar("T")
 
+# A value has up to 128 levels, and the codec of a recursive union takes about 10 frames for each.
+_FRAMES_MAX = 2_000
+
 _plan: dict[str, Any] = {}
 
 
@@ -36,6 +39,7 @@ def before_import() -> None:
     """Prepares the interpreter. The build calls it before it imports anything of the project."""
     with open(bundle.PLAN, encoding="utf-8") as file:
         _plan.update(json.load(file))
+    sys.setrecursionlimit(_FRAMES_MAX)
     os.chdir(bundle.PROJECT)
     bundle.add_standard_library()
     files.serve_bytecode()

@@ -126,6 +126,9 @@ pub enum Feature {
     /// State migrations and rollbacks need consent to lose stored values, and restores accept what
     /// a method can store.
     StoredValueChecks,
+    /// The expiry of a field belongs to its value and needs no timer of its own, and the lifetime
+    /// of an object follows the deployed setting.
+    ValueExpiry,
 }
 
 impl Feature {
@@ -135,6 +138,7 @@ impl Feature {
             Self::WordSearch => ClusterVersion(32),
             Self::FunctionOutcomes
             | Self::TimelessRequestKeys
+            | Self::ValueExpiry
             | Self::NestedAuthorization
             | Self::ExpiringReads
             | Self::FirstIssuer

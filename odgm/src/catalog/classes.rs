@@ -191,6 +191,7 @@ pub(super) fn new_version(
         deployed_at_ms: deploy.deployed_at_ms,
         canary: None,
         schedule_starts_ms: Vec::new(),
+        lifetime_since_ms: 0,
         standby_indexes: Vec::new(),
     }
 }

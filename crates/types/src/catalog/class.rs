@@ -55,6 +55,12 @@ pub struct Class {
     /// Its documentation; empty if the component declares none.
     #[prost(string, tag = "14")]
     pub doc: String,
+    /// Since when all objects have had a lifetime (`expire_after_hours`), in milliseconds since the
+    /// Unix epoch. Earlier calls may not have been recorded, so no lifetime counts from an earlier
+    /// time. 0 without a lifetime, and for one that is older than `Feature::ValueExpiry`. A canary
+    /// uses the time of its class.
+    #[prost(uint64, tag = "30")]
+    pub lifetime_since_ms: u64,
     /// Indexes that partitions maintain besides those in the settings.
     #[prost(message, repeated, tag = "20")]
     pub standby_indexes: Vec<StandbyIndex>,

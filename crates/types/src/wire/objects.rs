@@ -84,7 +84,7 @@ pub struct WriteObject {
     #[prost(message, required, tag = "10")]
     pub class_id: ClassId,
     /// When some of `fields` expire, in milliseconds since the Unix epoch, or [`Self::NEVER`]. The
-    /// others keep the times that they have.
+    /// other written fields do not expire.
     #[prost(btree_map = "string, uint64", tag = "11")]
     pub expires_at_ms: BTreeMap<String, u64>,
     /// When the object expires, in place of the time that `expire_after_hours` would give it.

@@ -169,6 +169,7 @@ impl FakeHost {
             deployed_at_ms: 1_700_000_000_000,
             canary: None,
             schedule_starts_ms: Vec::new(),
+            lifetime_since_ms: 0,
             standby_indexes: Vec::new(),
         };
         view.classes.put(class.clone().into());

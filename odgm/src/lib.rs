@@ -67,7 +67,7 @@ pub use messaging::{Messages, NEVER_MS, NamedTimer, ReadyEntry, ReadyMessage};
 #[doc(hidden)]
 pub use node::Odgm;
 pub use objects::field_range::FieldRange;
-pub use objects::field_times::{is_time_record, time_record};
+pub use objects::field_times::{DueField, is_time_record, time_record};
 pub use objects::reader::Reader;
 pub use partition::handle::Partition;
 pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
@@ -75,13 +75,14 @@ pub use partition::{Cancellation, READY_HORIZON};
 pub use raft::{AwakeGuard, ReplayedLogs, RestoredGroup};
 pub use records::{
     AsyncInvocation, BeginLock, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
-    Connection, DELETION_TIMER, DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER,
-    EndState, EnqueueResult, Erasure, Head, InvocationFailure, JobAddress, JobEnd, JobRecord,
-    JournalEntry, JournalEvent, LockChange, LockTotals, Message, MessageEffects, MessageKind,
-    NewInputs, ObjectLock, OutgoingMessage, PendingInvocation, PlannedOutcome, PrepareRows,
-    Progress, ReadyKey, Rejection, ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt,
-    SettleAction, SettleMessage, StepEnd, StepFailure, StepStart, StoredOutcome, StoredResult,
-    TimerTotals, TriedUpgrade, WorkflowEnd, field_timer, shortened_problem, step_task_key,
+    Connection, DELETION_TIMER, DUE_FIELDS_TIMER, DeadLetterAction, DeadLetterKey,
+    DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, Erasure, Head, IdleTime,
+    InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent, LockChange,
+    LockTotals, Message, MessageEffects, MessageKind, NewInputs, ObjectLock, OutgoingMessage,
+    PendingInvocation, PlannedOutcome, PrepareRows, Progress, ReadyKey, Rejection, ReleasedCall,
+    ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd,
+    StepFailure, StepStart, StoredOutcome, StoredResult, TimerTotals, TriedUpgrade, WorkflowEnd,
+    field_timer, shortened_problem, step_task_key,
 };
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;

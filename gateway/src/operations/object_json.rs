@@ -122,7 +122,7 @@ pub(crate) struct WriteRequest<'a> {
     #[schema(value_type = HashMap<String, FieldValue>)]
     fields: JsonMembers<'a>,
     /// When some of `fields` expire, in milliseconds since the Unix epoch; null for never. The
-    /// others keep the times that they have.
+    /// other written fields do not expire.
     #[serde(default)]
     expires_at_ms: BTreeMap<String, Option<u64>>,
     /// When the object expires unless it is written again. Only for a class with

@@ -22,6 +22,9 @@ pub(crate) struct BufferedChanges {
     pub(crate) fields: WriteBuffer,
     /// The deletion in `fields` also erases the history of the object.
     pub(crate) erases: bool,
+    /// A method that is not read-only has run. That renews the lifetime of the object, even if the
+    /// method has changed nothing: the host cannot see the assignment of an equal value.
+    pub(crate) has_writing_call: bool,
     pub(crate) expirations: FieldExpirations,
     pub(crate) events: EmittedEvents,
     pub(crate) messages: SentMessages,
@@ -88,9 +91,22 @@ pub(crate) struct FieldExpirations {
 }
 
 impl FieldExpirations {
-    /// Whether a field gets a time. Its record creates the object.
+    /// Whether a field gets a time.
     pub(crate) fn has_time(&self) -> bool {
         self.due_ms.values().any(Option::is_some)
+    }
+
+    /// The time that the turn has set for a field, or `committed` if the turn has neither set nor
+    /// removed one.
+    ///
+    /// # Errors
+    /// Those of `committed`.
+    pub(crate) fn get_or(
+        &self,
+        key: &FieldKey,
+        committed: impl FnOnce() -> Result<Option<u64>, Problem>,
+    ) -> Result<Option<u64>, Problem> {
+        self.due_ms.get(key).copied().map_or_else(committed, Ok)
     }
 
     /// Sets when a field is deleted.

@@ -66,7 +66,8 @@ pub(super) fn check_client_turn(
         return Ok(());
     }
 
-    let is_empty = change.change == Change::Keep && messages.sends.is_empty();
+    let only_renews = messages.sends.iter().all(|sent| sent.message.is_expiry());
+    let is_empty = change.change == Change::Keep && only_renews;
     let helps_to_end = messages.sends.iter().any(|sent| {
         let kind = sent.message.kind();
         kind == MessageKind::Signal || kind.is_cancellation() || sent.message.is_deletion()

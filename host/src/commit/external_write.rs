@@ -2,7 +2,7 @@
 //! object.
 
 use bytes::Bytes;
-use oprc_odgm::{Change, field_timer};
+use oprc_odgm::Change;
 use oprc_types::catalog::{Class, ClassLimits, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
@@ -23,7 +23,7 @@ use crate::turn::snapshot::TurnSnapshot;
 const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
 
 /// The times that a write sets. A value whose time is over already is not written: its field is
-/// deleted.
+/// deleted. A field for which the write names no time loses the time of its old value.
 ///
 /// # Errors
 /// `invalid` for a key, `write-limit`.
@@ -33,8 +33,13 @@ fn expirations(
     change: &mut ObjectChange,
 ) -> Result<FieldExpirations, Problem> {
     let mut expirations = FieldExpirations::default();
+    let removes_times = snapshot.location.has_value_expiry && change.change == Change::Merge;
     for field in &mut change.writes {
         let Some(&at_ms) = write.expires_at_ms.get(&field.key) else {
+            if removes_times && snapshot.field_time(&field.key)?.is_some() {
+                let key = FieldKey::parse(&field.key)?;
+                expirations.set(key, None, &snapshot.location.limits)?;
+            }
             continue;
         };
         let at_ms = Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms);
@@ -279,7 +284,9 @@ pub(crate) fn write_set_of_write(
     write_set.erases = erases;
     if let Some(at_ms) = write.object_expires_at_ms {
         let timer = requested_timer(snapshot, at_ms)?;
-        write_set.messages.sends.push(timer);
+        let sends = &mut write_set.messages.sends;
+        sends.retain(|sent| !sent.message.is_expiry());
+        sends.push(timer);
     }
     deletion::check_client_turn(
         builder.class,
@@ -300,34 +307,6 @@ fn write_set_of_deletion(
         change.change = Change::Delete;
     }
     let mut write_set = builder.of_write(change, FieldExpirations::default())?;
-    write_set.messages.settle = consume(source);
-    Ok(write_set)
-}
-
-/// The write set that settles the message of a field's timer. It deletes the field, unless that has
-/// another time or none by now.
-///
-/// # Errors
-/// Those of [`WriteSetBuilder::of_write`].
-pub(crate) fn write_set_of_expiry(
-    builder: WriteSetBuilder<'_>,
-    field: &FieldKey,
-    source: TurnSource,
-) -> Result<WriteSet, Problem> {
-    let snapshot = builder.snapshot;
-    let key = field.as_str().to_owned();
-    let mut change = ObjectChange::none();
-    let mut expirations = FieldExpirations::default();
-
-    // The message shows that a time is over, whatever the clock of this host says. A newer time
-    // would have a timer.
-    if snapshot.field_time(&key)?.is_some() && !snapshot.has_timer(&field_timer(&key))? {
-        expirations.set(field.clone(), None, &snapshot.location.limits)?;
-        change.change = Change::Merge;
-        change.writes.push(FieldWrite { key, value: None });
-    }
-
-    let mut write_set = builder.of_write(change, expirations)?;
     write_set.messages.settle = consume(source);
     Ok(write_set)
 }

@@ -22,7 +22,6 @@ use oprc_types::wire::Tag;
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
-use super::expiry_timer::expiry_timer;
 use super::write_set::WriteSet;
 use crate::mailbox::commit_pipeline::{InFlightCommit, SpeculativeState};
 use crate::mailbox::{Mailbox, MailboxTicket};
@@ -70,15 +69,8 @@ pub(crate) fn empty_commit(class: ClassId, object: &ObjectId, invocation: String
     }
 }
 
-/// The commit of what a turn wrote. It also sets the timer that deletes the object, which no turn
-/// can see.
-pub(crate) fn commit_of(
-    snapshot: &TurnSnapshot,
-    mut write_set: WriteSet,
-    invocation: &str,
-) -> Commit {
-    let timer = expiry_timer(snapshot, &write_set.change, &write_set.messages);
-    write_set.messages.sends.extend(timer);
+/// The commit of what a turn wrote.
+pub(crate) fn commit_of(snapshot: &TurnSnapshot, write_set: WriteSet, invocation: &str) -> Commit {
     let mut keys = write_set.change.writes.iter().map(|write| &write.key);
     let lists_expiries = keys.any(|key| is_time_record(key))
         && (snapshot.location.catalog().version()).has(Feature::ExpiringReads);

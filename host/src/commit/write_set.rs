@@ -17,7 +17,8 @@ use oprc_wasm::{CallOutput, GuestMessage, Purpose};
 use uuid::Uuid;
 
 use super::deletion;
-use super::expiry_timer::FieldTimes;
+use super::expiry_timer::renewed_timer;
+use super::field_times::FieldTimes;
 use super::outgoing::outgoing;
 use super::triggers;
 use super::triggers::{ReadBudget, TriggeringEvent, event_of, field_events};
@@ -208,7 +209,8 @@ impl<'a> WriteSetBuilder<'a> {
 
         let mut fired = self.apply_times(&mut set, changes.expirations, budget)?;
         fired.extend(events);
-        self.with_triggered(set, &fired)
+        let set = self.with_triggered(set, &fired)?;
+        self.with_lifetime(set, changes.has_writing_call)
     }
 
     /// The write set of an upgrade. It changes the form of the values and not their meaning, so it
@@ -245,7 +247,15 @@ impl<'a> WriteSetBuilder<'a> {
         let mut set = WriteSet::unchanged();
         set.change = change;
         let fired = self.apply_times(&mut set, expirations, &mut ReadBudget::default())?;
-        self.with_triggered(set, &fired)
+        let set = self.with_triggered(set, &fired)?;
+        self.with_lifetime(set, false)
+    }
+
+    /// Adds the timer that deletes the object, if the turn renews the object's lifetime.
+    fn with_lifetime(self, mut set: WriteSet, has_writing_call: bool) -> Result<WriteSet, Problem> {
+        let timer = renewed_timer(self.snapshot, &set.change, has_writing_call)?;
+        set.messages.sends.extend(timer);
+        Ok(set)
     }
 
     fn check_texts(self, change: &ObjectChange) -> Result<(), Problem> {
@@ -291,7 +301,8 @@ impl<'a> WriteSetBuilder<'a> {
         };
         let messages = triggers::messages(self.class, class, object, version, events, is_accepted)?;
         self.send(&mut set, messages, true)?;
-        if !set.messages.sends.is_empty() {
+        let counts = |sent: &OutgoingMessage| sent.message.due_fields_from().is_none();
+        if set.messages.sends.iter().any(counts) {
             check_timers(self.snapshot.timer_totals()?, &set.messages)?;
         }
         Ok(set)

@@ -341,6 +341,7 @@ async fn run(
     let mode = RunMode::Atomic(scope.clone());
     let mut access = MethodAccess::new(client, locked.snapshot, mode, reads_only);
     access.changes = locked.changes.clone();
+    access.changes.has_writing_call |= !reads_only;
 
     let context = call_context(class, &call);
     let (result, ended) = {

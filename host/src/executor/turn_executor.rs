@@ -21,7 +21,7 @@ use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::future::pin_in_place;
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{AwaitObject, Invoke, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -33,7 +33,8 @@ use super::running_functions::RunningFunctions;
 use super::state_upgrade::upgrade_state;
 use super::workflow_turn::run_workflow;
 use crate::atomic::transaction_scope::Transactions;
-use crate::commit::external_write::{write_set_of_expiry, write_set_of_write};
+use crate::commit::expiry_turn::write_set_of_expiry;
+use crate::commit::external_write::write_set_of_write;
 use crate::commit::proposal::{CommitResult, Participants, commit_together};
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
@@ -55,7 +56,9 @@ use crate::problems::{
 use crate::turn::idempotency::{DuplicateCheck, TurnOutcome, check_duplicate};
 use crate::turn::object_location::{ObjectLocation, ObjectLocator, check_class};
 use crate::turn::output_gate::is_current;
-use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed};
+use crate::turn::request::{
+    Expiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
+};
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::span_attributes::partition;
 use crate::workers::Dispatcher;
@@ -100,7 +103,7 @@ pub(crate) struct QueuedTurn {
 enum ResolvedBody<'a> {
     Method(LoadedClass, MethodCall<'a>),
     Write(Arc<Class>, &'a WriteObject),
-    FieldExpiry(Arc<Class>, &'a FieldKey),
+    Expiry(Arc<Class>, Expiry<'a>),
     Connection(&'a Invoke),
 }
 
@@ -442,9 +445,9 @@ impl TurnExecutor {
                 let location = self.locator.locate(name, object)?;
                 Ok((ResolvedBody::Connection(invoke), location))
             }
-            TurnBody::FieldExpiry(key) => {
+            TurnBody::Expiry(expiry) => {
                 let (class, location) = self.locator.find(name, object)?;
-                Ok((ResolvedBody::FieldExpiry(class, key), location))
+                Ok((ResolvedBody::Expiry(class, expiry), location))
             }
         }
     }
@@ -520,8 +523,9 @@ impl TurnExecutor {
             ResolvedBody::Connection(invoke) => {
                 return connection_turn::without_method(request, snapshot, invoke);
             }
-            ResolvedBody::FieldExpiry(class, key) => {
-                write_set_of_expiry(builder(class.serving(target)), key, request.source).map(Some)
+            ResolvedBody::Expiry(class, expiry) => {
+                let builder = builder(class.serving(target));
+                write_set_of_expiry(builder, *expiry, request.source, &self.classes.field_checks)
             }
         };
         RunOutcome::of_write(request, snapshot, planned)

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::external_access::{AuthorizationState, ExternalAccess, RunMode};
 use super::field_scans;
 use super::message_checks::check_message;
+use super::value_expiry::{ValueExpiry, time_of};
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::{Lookup, WriteBuffer};
 use crate::durable::state_machine::LazyTurn;
@@ -51,6 +52,7 @@ pub(crate) struct MethodAccess {
     /// The number of entries of the collections whose size the run has asked for. Its writes keep
     /// them current, so that a loop can ask after each one.
     sizes: BTreeMap<String, u64>,
+    expiry: ValueExpiry,
 }
 
 impl MethodAccess {
@@ -63,7 +65,10 @@ impl MethodAccess {
     ) -> Box<Self> {
         Box::new(Self {
             snapshot,
-            changes: BufferedChanges::default(),
+            changes: BufferedChanges {
+                has_writing_call: !reads_only,
+                ..BufferedChanges::default()
+            },
             external: ExternalAccess::new(client, mode, reads_only),
             lease: None,
             workflow: None,
@@ -71,6 +76,7 @@ impl MethodAccess {
             tentative: None,
             is_upgrading: false,
             sizes: BTreeMap::new(),
+            expiry: ValueExpiry::default(),
         })
     }
 
@@ -99,6 +105,24 @@ impl MethodAccess {
         };
         *entries = (*entries + u64::from(exists)).saturating_sub(existed.into());
         Ok(())
+    }
+
+    /// Notes that the guest has got a value, on which it may base a write. The reads of `authorize`
+    /// do not count, because the method does not see them.
+    fn note_value(&mut self, key: &str, value: &[u8]) {
+        if self.external.authorization != AuthorizationState::Asking {
+            self.expiry.read(key, value);
+        }
+    }
+
+    /// Buffers the write of a field.
+    fn store(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
+        self.count_write(&key, true)?;
+        self.expiry
+            .before_set(&self.snapshot, &mut self.changes, &key, &value)?;
+        self.changes
+            .fields
+            .set(key, value, &self.snapshot.location.limits)
     }
 
     /// A workflow must not depend on what it reads outside its steps.
@@ -191,6 +215,7 @@ impl ObjectAccess for MethodAccess {
 
     fn set_upgrading(&mut self, is_upgrading: bool) {
         self.is_upgrading = is_upgrading;
+        self.expiry.set_upgrading(&self.snapshot, is_upgrading);
     }
 
     fn begin_authorization(&mut self) {
@@ -206,19 +231,20 @@ impl ObjectAccess for MethodAccess {
         self.depend_on(|class, id| Dependency::on_field(class, id, key.as_str()));
         self.depend_on_expiry(key.as_str())?;
         let fields = self.tentative.as_deref().unwrap_or(&self.changes.fields);
-        match fields.get(key) {
-            Lookup::Buffered(value) => Ok(value),
-            Lookup::NotBuffered => self.snapshot.live_field(key),
+        let value = match fields.get(key) {
+            Lookup::Buffered(value) => value,
+            Lookup::NotBuffered => self.snapshot.live_field(key)?,
+        };
+        if let Some(value) = &value {
+            self.note_value(key.as_str(), value);
         }
+        Ok(value)
     }
 
     fn set(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
         self.check_writable("set", key.as_str())?;
         self.adopt_tentative();
-        self.count_write(&key, true)?;
-        self.changes
-            .fields
-            .set(key, value, &self.snapshot.location.limits)
+        self.store(key, value)
     }
 
     fn initialize(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
@@ -229,17 +255,18 @@ impl ObjectAccess for MethodAccess {
             return fields.set(key, value, &self.snapshot.location.limits);
         }
         self.has_initialized = true;
-        self.count_write(&key, true)?;
-        self.changes
-            .fields
-            .set(key, value, &self.snapshot.location.limits)
+        self.store(key, value)
     }
 
     fn delete(&mut self, key: &FieldKey) -> Result<bool, Problem> {
         self.check_writable("delete", key.as_str())?;
-        let exists = self.get(key)?.is_some();
-        if exists {
+        let was_used = self.expiry.has_used(key);
+        let value = self.get(key)?;
+        let exists = value.is_some();
+        if let Some(value) = value {
             self.count_write(key, false)?;
+            self.expiry
+                .before_delete(&self.snapshot, &mut self.changes, key, &value, was_used)?;
             self.tentative
                 .as_deref_mut()
                 .unwrap_or(&mut self.changes.fields)
@@ -258,8 +285,16 @@ impl ObjectAccess for MethodAccess {
         if self.external.live.is_some() {
             return Box::pin(self.scan_live(keys, limit));
         }
-        let written = &self.changes.fields;
-        Box::pin(field_scans::page(&self.snapshot, written, keys, limit))
+        Box::pin(async move {
+            let written = &self.changes.fields;
+            let (fields, more) = field_scans::page(&self.snapshot, written, keys, limit).await?;
+            if self.is_upgrading || !self.external.reads_only {
+                for field in &fields {
+                    self.note_value(&field.key, &field.value);
+                }
+            }
+            Ok((fields, more))
+        })
     }
 
     fn collection_size<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<u64, Problem>> {
@@ -318,7 +353,12 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn expire(&mut self, key: FieldKey, after_ms: Option<u64>) -> Result<(), Problem> {
+        // An SDK removes the time of each field that is assigned, and few fields have one.
+        if after_ms.is_none() && time_of(&self.snapshot, &self.changes, &key)?.is_none() {
+            return Ok(());
+        }
         self.check_writable("expire", key.as_str())?;
+        self.expiry.timed(&key);
         if after_ms.is_some() {
             self.adopt_tentative();
         }

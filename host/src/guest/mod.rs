@@ -23,5 +23,7 @@ mod nested_calls;
 mod overtaken_queries;
 mod questions;
 mod reads;
+mod renames;
 pub(crate) mod runner;
 pub(crate) mod standing_effects;
+mod value_expiry;

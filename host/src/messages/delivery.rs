@@ -28,7 +28,9 @@ use crate::invocations::{InvocationGuard, InvocationKey, RunningInvocations, can
 use crate::metrics::CallSource;
 use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::replies;
-use crate::turn::request::{MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver};
+use crate::turn::request::{
+    Expiry, MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver,
+};
 use crate::turn::retry_policy::{attempt_deadline, decide_retry, is_final};
 use crate::turn::span_attributes::{describe, partition, run_name};
 
@@ -147,7 +149,11 @@ async fn run_message(
         return Ok(DeliveryOutcome::Ran);
     }
     if let Some(key) = message.expired_field() {
-        return delete_expired_field(turns, partition, ready, &FieldKey::parse(key)?).await;
+        let key = FieldKey::parse(key)?;
+        return delete_expired_fields(turns, partition, ready, Expiry::Field(&key)).await;
+    }
+    if let Some(from) = message.due_fields_from() {
+        return delete_expired_fields(turns, partition, ready, Expiry::DueFields(from)).await;
     }
     let name = ClassName::parse(&message.class)?;
     let method = MethodName::parse(&message.method)?;
@@ -297,13 +303,13 @@ fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) ->
     access.is_some_and(|access| !access.has_same_owner(from, &message.class))
 }
 
-/// Deletes a field whose time is over. The turn settles the message of the field's timer. If the
+/// Deletes fields whose time is over. The turn settles the message of their timer. If the
 /// class is removed, the message waits for its next deployment.
-async fn delete_expired_field(
+async fn delete_expired_fields(
     turns: &TurnExecutor,
     partition: PartitionId,
     ready: &ReadyMessage,
-    key: &FieldKey,
+    expiry: Expiry<'_>,
 ) -> Result<DeliveryOutcome, Problem> {
     let name = ClassName::parse(&ready.message.class)?;
     let object = ObjectId::parse(&ready.message.object)?;
@@ -326,7 +332,7 @@ async fn delete_expired_field(
     let deadline = attempt_deadline(&class.serving(CallTarget::Object(&object)).settings.limits);
     drop(catalog);
     let source = TurnSource::of_message(ready);
-    let request = TurnRequest::field_expiry(&name, &object, key, class_id, source, deadline);
+    let request = TurnRequest::expiry(&name, &object, expiry, class_id, source, deadline);
     turns.execute(&request, None).await?;
     Ok(DeliveryOutcome::Settled)
 }

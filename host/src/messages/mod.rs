@@ -10,6 +10,7 @@ pub(crate) mod delivery_loop;
 mod delivery_tasks;
 mod delivery_window;
 pub(crate) mod external_work;
+pub(crate) mod lifetimes;
 mod lost_runs;
 mod object_deletion;
 mod object_expiry;

@@ -8,7 +8,7 @@ use oprc_types::wire::{JobKind, Precondition, WriteMode, WriteObject};
 
 use super::purged_receivers::check_receiver;
 use crate::executor::TurnExecutor;
-use crate::turn::request::TurnRequest;
+use crate::turn::request::{Expiry, TurnRequest, TurnSource};
 use crate::turn::retry_policy::attempt_deadline;
 
 /// How long an object waits if other messages are to run on it first.
@@ -21,7 +21,7 @@ const CHANGED_PAUSE_MS: u64 = 100;
 const REMOVED_CLASS_PAUSE_MS: u64 = 24 * 3_600_000;
 
 /// Deletes the receiver of the message, unless it was written since its timer has fired, or no
-/// longer expires.
+/// longer expires. If the deployed lifetime is not over yet, the object gets a new timer.
 ///
 /// # Errors
 /// `overloaded` while other messages wait for the object, or its class is removed; those of
@@ -98,7 +98,9 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     };
     let deadline = attempt_deadline(&settings.limits);
     drop(catalog);
-    let request = TurnRequest::write(&name, &object, &write, deadline);
+    let expiry = Expiry::Object(message, &write);
+    let source = TurnSource::Caller;
+    let request = TurnRequest::expiry(&name, &object, expiry, location.class, source, deadline);
     match turns.execute(&request, None).await {
         Ok(_) => Ok(()),
         Err(problem) if problem.kind() == Code::NotFound => Ok(()),

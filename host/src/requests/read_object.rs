@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::checks::{class_number, known_class, page_limit};
 use crate::executor::TurnExecutor;
 use crate::grid::read_consistency::{confirm_object_read, confirm_read};
+use crate::turn::lifetime::Lifetime;
 use crate::turn::object_location::check_class;
 
 /// How a read is to be done.
@@ -40,8 +41,8 @@ pub(crate) struct ObjectSnapshot {
     object: ObjectId,
     /// Fields whose time is over at this time are absent.
     now_ms: u64,
-    /// The class has `expire_after_hours`. Otherwise an expiry timer deletes nothing.
-    can_expire: bool,
+    /// `None` if the class has no `expire_after_hours`. Then an expiry timer deletes nothing.
+    lifetime: Option<Lifetime>,
     pub(crate) head: Head,
     pub(crate) stale_ms: Option<u64>,
 }
@@ -81,11 +82,12 @@ impl ObjectSnapshot {
 
     /// When the object expires.
     fn object_time(&self) -> Result<Option<u64>, OdgmError> {
-        if !self.can_expire {
+        let Some(lifetime) = self.lifetime else {
             return Ok(None);
-        }
-        self.reader
-            .timer_due_ms(self.class, &self.object, EXPIRY_TIMER)
+        };
+        let timer = self.reader.timer(self.class, &self.object, EXPIRY_TIMER)?;
+        let idle = timer.map(|timer| lifetime.of_timer(&timer.message, timer.due_ms));
+        Ok(idle.map(|idle| lifetime.due_ms(idle)))
     }
 }
 
@@ -122,7 +124,7 @@ pub(crate) async fn object_snapshot(
         reader,
         class,
         now_ms: location.partition.now_ms(),
-        can_expire: location.expire_after_hours > 0,
+        lifetime: Lifetime::of(&location),
         object,
         head,
         stale_ms: permission.stale_ms,

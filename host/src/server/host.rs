@@ -32,6 +32,7 @@ use crate::events::publish;
 use crate::executor::TurnExecutor;
 use crate::executor::idle_upgrades::upgrade_in_background;
 use crate::messages::delivery_loop;
+use crate::messages::lifetimes::adjust_lifetimes;
 use crate::recovery;
 use crate::requests::response_streams::ResponseStreams;
 use crate::workers::serve_declared_names;
@@ -196,6 +197,7 @@ impl Host {
         tasks.spawn(publish(mesh.event_publisher().await?, odgm(), stop()));
         self.spawn(watch_branches(server.turns.transactions.clone()));
         self.spawn(upgrade_in_background(turns()));
+        self.spawn(adjust_lifetimes(turns()));
         self.spawn(preload::run(classes.clone()));
         self.spawn(maintenance::backfill(odgm(), classes.fetcher.clone()));
         self.spawn(maintenance::remove_unused(

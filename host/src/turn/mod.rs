@@ -9,6 +9,7 @@
 //! decides whether the work runs again. The sender of a request gets one of the [`replies`].
 
 pub(crate) mod idempotency;
+pub(crate) mod lifetime;
 pub(crate) mod object_location;
 pub(crate) mod outcome_shares;
 pub(crate) mod output_gate;

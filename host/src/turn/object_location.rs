@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::components::class_registry::not_found;
+use oprc_types::version::Feature;
 use oprc_types::wire::Invoke;
 
 use super::outcome_shares::OutcomeShares;
@@ -28,6 +29,10 @@ pub(crate) struct ObjectLocation {
     pub(crate) limits: ClassLimits,
     /// That of the class that was deployed at the lookup; 0 if it was removed.
     pub(crate) expire_after_hours: u32,
+    /// See [`Class::lifetime_since_ms`].
+    pub(crate) lifetime_since_ms: u64,
+    /// Whether the active cluster version has [`Feature::ValueExpiry`].
+    pub(crate) has_value_expiry: bool,
     pub(crate) partition: Arc<Partition>,
     pub(crate) shares: Arc<OutcomeShares>,
     views: watch::Receiver<Arc<CatalogView>>,
@@ -186,6 +191,7 @@ impl ObjectLocator {
         partition: Arc<Partition>,
     ) -> ObjectLocation {
         let deployed = catalog.class(&class.name);
+        let lifetime_since_ms = deployed.map_or(0, |class| class.lifetime_since_ms);
         let deployed = deployed.map(|class| class.serving(CallTarget::Object(object)));
         ObjectLocation {
             shares: self.shares.clone(),
@@ -193,6 +199,8 @@ impl ObjectLocator {
             revision: class.revision,
             limits: class.settings.limits,
             expire_after_hours: deployed.map_or(0, |class| class.settings.expire_after_hours),
+            lifetime_since_ms,
+            has_value_expiry: catalog.version().has(Feature::ValueExpiry),
             partition,
             views: self.odgm.catalog().watch(),
         }

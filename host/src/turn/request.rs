@@ -50,10 +50,23 @@ pub(crate) enum TurnBody<'a> {
     Method(MethodCall<'a>),
     /// A write of fields from outside. It needs no guest: see [`crate::commit::external_write`].
     Write(&'a WriteObject),
-    /// The deletion of a field whose time is over. It needs no guest either.
-    FieldExpiry(&'a FieldKey),
+    /// The expiry of fields or of the object. It needs no guest either.
+    Expiry(Expiry<'a>),
     /// Adds or removes the connection of this call, without a method.
     Connection(&'a Invoke),
+}
+
+/// What a turn of [`TurnBody::Expiry`] does.
+#[derive(Clone, Copy)]
+pub(crate) enum Expiry<'a> {
+    /// Deletes the fields that are due, from this position on.
+    DueFields(&'a str),
+    /// Deletes a field that has a timer of its own, from before cluster version 33.
+    Field(&'a FieldKey),
+    /// Makes this write, which deletes the object, if the lifetime in the message is over.
+    Object(&'a oprc_odgm::Message, &'a WriteObject),
+    /// Adjusts the object's timer to the deployed lifetime.
+    Lifetime,
 }
 
 /// A call of a method or function.
@@ -287,12 +300,11 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
-    /// A turn that deletes a field whose time is over. `source` is the message of the field's
-    /// timer.
-    pub(crate) fn field_expiry(
+    /// A turn for the expiry of fields or of the object. It settles the message in `source`.
+    pub(crate) fn expiry(
         class: &'a ClassName,
         object: &'a ObjectId,
-        key: &'a FieldKey,
+        expiry: Expiry<'a>,
         class_id: ClassId,
         source: TurnSource,
         deadline: Instant,
@@ -300,7 +312,7 @@ impl<'a> TurnRequest<'a> {
         Self {
             class,
             object,
-            body: TurnBody::FieldExpiry(key),
+            body: TurnBody::Expiry(expiry),
             key: None,
             age: new_age(""),
             source,
@@ -316,7 +328,7 @@ impl<'a> TurnRequest<'a> {
             TurnBody::Method(MethodCall { invoke, .. }) | TurnBody::Connection(invoke) => {
                 invoke.connection()
             }
-            TurnBody::Write(_) | TurnBody::FieldExpiry(_) => None,
+            TurnBody::Write(_) | TurnBody::Expiry(_) => None,
         }
     }
 
@@ -388,7 +400,7 @@ impl<'a> TurnRequest<'a> {
                 MailboxCall::of_method(call.method, call.invoke)
             }
             TurnBody::Write(write) => MailboxCall::of_write(&write.invocation),
-            TurnBody::FieldExpiry(_) | TurnBody::Connection(_) => MailboxCall::of_write(""),
+            TurnBody::Expiry(_) | TurnBody::Connection(_) => MailboxCall::of_write(""),
         };
         queued.description = Some(Arc::new(description));
         queued

@@ -5,7 +5,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use oprc_odgm::{AwakeGuard, Connection, FieldRange, Head, Reader, Rejection, TimerTotals};
+use oprc_odgm::{
+    AwakeGuard, Connection, DueField, FieldRange, Head, OutgoingMessage, Reader, Rejection,
+    TimerTotals,
+};
 use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
@@ -226,6 +229,38 @@ impl TurnSnapshot {
             .field_times(self.location.class, &self.object, head, prefix)?)
     }
 
+    /// Whether any field has a time.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn has_field_times(&self) -> Result<bool, Problem> {
+        let Some(head) = &self.head else {
+            return Ok(false);
+        };
+        Ok(self
+            .reader
+            .has_field_times(self.location.class, &self.object, head)?)
+    }
+
+    /// See [`Reader::due_fields`].
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn due_fields(
+        &self,
+        from: &str,
+        items: usize,
+        bytes: usize,
+    ) -> Result<(Vec<DueField>, bool), Problem> {
+        let Some(head) = &self.head else {
+            return Ok((Vec::new(), false));
+        };
+        let class = self.location.class;
+        Ok(self
+            .reader
+            .due_fields(class, &self.object, head, from, items, bytes)?)
+    }
+
     /// Whether the time of a field was over when the turn began.
     ///
     /// # Errors
@@ -376,6 +411,15 @@ impl TurnSnapshot {
         Ok(self
             .reader
             .timer_due_ms(self.location.class, &self.object, name)?)
+    }
+
+    /// The object's timer of this name. Turns that set or cancel timers are never built on, so the
+    /// committed state is complete.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn timer(&self, name: &str) -> Result<Option<OutgoingMessage>, Problem> {
+        Ok(self.reader.timer(self.location.class, &self.object, name)?)
     }
 
     /// Whether the object has a timer of this name. Turns that set or cancel timers are never built

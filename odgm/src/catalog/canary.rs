@@ -13,6 +13,7 @@ use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::class_grid::keep_grid;
 use super::classes::{is_same, new_version, replace_current};
 use super::compatibility;
+use super::lifetimes::with_lifetime_start;
 use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry};
 use crate::catalog::records::{CanaryRecord, CatalogItem, ClassRecord, PromoteRecord};
@@ -65,11 +66,13 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
         percent: *share,
         class: class.clone(),
     }));
-    changes.put(CatalogItem::Version(Class {
+    let with_canary = Class {
         revision: index,
         canary,
         ..stable.clone()
-    }));
+    };
+    let with_canary = with_lifetime_start(state, Some(stable), with_canary, deploy.deployed_at_ms);
+    changes.put(CatalogItem::Version(with_canary));
     changes.deployed(reply(class))
 }
 
@@ -90,18 +93,20 @@ pub(crate) fn promote(state: &CatalogState, promote: &PromoteRecord, index: u64)
         schedule_starts_ms: schedule_starts(Some(stable), &canary.class.settings, promote.at_ms),
         ..canary.class.clone()
     };
+    let class = with_lifetime_start(state, Some(stable), class, promote.at_ms);
     replace_current(&mut changes, Some(entry), class.clone());
     changes.deployed(deployment(class, None))
 }
 
 /// Ends the canary of the current version, which then serves all objects again.
-pub(crate) fn end(state: &CatalogState, stable: &Class, index: u64) -> CommandResult {
+pub(crate) fn end(state: &CatalogState, stable: &Class, now_ms: u64, index: u64) -> CommandResult {
     let mut changes = ChangeSet::new(state, index);
     let class = Class {
         revision: index,
         canary: None,
         ..stable.clone()
     };
+    let class = with_lifetime_start(state, Some(stable), class, now_ms);
     changes.put(CatalogItem::Version(class.clone()));
     changes.deployed(deployment(class, stable.canary.as_deref()))
 }

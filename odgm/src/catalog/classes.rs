@@ -9,6 +9,7 @@ use oprc_types::wire::{Deployed, PruneVersions};
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::class_grid::{choose_grid, keep_grid};
+use super::lifetimes::with_lifetime_start;
 use super::record_keys::CatalogKey;
 use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry, no_class};
@@ -90,6 +91,12 @@ pub(super) fn deploy_version(
         schedule_starts_ms: schedule_starts(before, &deploy.settings, deploy.deployed_at_ms),
         ..new_version(deploy, &record, grid, index)
     };
+    // The removal of a class drops its canary, which may have had no lifetime.
+    let last = entry.and_then(|entry| {
+        let newest = entry.newest()?;
+        (!entry.record.removed || entry.record.version == newest.version).then_some(newest)
+    });
+    let class = with_lifetime_start(state, last, class, deploy.deployed_at_ms);
     changes.put(CatalogItem::Class(record));
     let ended = replace_current(&mut changes, entry, class.clone());
     changes.deployed(Deployed {

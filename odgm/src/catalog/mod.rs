@@ -30,6 +30,7 @@ mod grids;
 #[cfg(test)]
 mod grids_tests;
 mod initial_placement;
+mod lifetimes;
 mod lost_hosts;
 pub(crate) mod new_revision;
 mod nodes;

@@ -40,7 +40,7 @@ pub(super) fn roll_back(
         return classes::deploy_version(state, &deploy, Vec::new(), index);
     }
     match current.canary {
-        Some(_) => canary::end(state, current, index),
+        Some(_) => canary::end(state, current, rollback.at_ms, index),
         None => Ok(unchanged(state)?.with(deployment(current.clone(), None))),
     }
 }

@@ -15,7 +15,7 @@ use crate::error::OdgmError;
 use crate::messaging::keys::{PARKED_TIMER, TIMER};
 use crate::objects::field_times::parse_time_record;
 use crate::raft::{BackupPiece, Pair, split_key};
-use crate::records::{ObjectRecord, SIZE_PREFIX, TimerRecord};
+use crate::records::{DUE_PREFIX, ObjectRecord, SIZE_PREFIX, TimerRecord};
 use crate::storage::key_layout::OWN_RECORDS;
 use crate::storage::state_key::StateKey;
 
@@ -195,7 +195,7 @@ impl OpenPart {
             self.times.insert(key.to_owned(), at_ms);
             return None;
         }
-        if field.key.starts_with(SIZE_PREFIX) {
+        if field.key.starts_with(SIZE_PREFIX) || field.key.starts_with(DUE_PREFIX) {
             return None;
         }
         if field.key == STATE_VERSION_FIELD {

@@ -12,9 +12,9 @@ use super::keys;
 use super::keys::KeyParts as _;
 use crate::error::OdgmError;
 use crate::records::{
-    CONNECTION_DUE_MS, DELETION_TIMER, DeadLetterKey, DeadLetterRecord, EndState,
-    InvocationFailure, JobAddress, JobRecord, JournalEntry, JournalIndex, Message, ObjectLetters,
-    OutboxRecord, PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
+    CONNECTION_DUE_MS, DELETION_TIMER, DUE_FIELDS_SENDER, DeadLetterKey, DeadLetterRecord,
+    EXPIRY_SENDER, EndState, InvocationFailure, JobAddress, JobRecord, JournalEntry, JournalIndex,
+    Message, ObjectLetters, OutboxRecord, PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
 };
 use crate::storage::scan::decode;
 use crate::storage::{PageRange, RecordPage, ReplicaState, Wakeups, scan};
@@ -184,6 +184,22 @@ impl<'s> Messages<'s> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the timer that deletes an object has fired, and its message has not run yet.
+    pub fn has_expiry_message(self, class: &str, object: &str) -> Result<bool, OdgmError> {
+        self.has_queue(class, object, EXPIRY_SENDER)
+    }
+
+    /// The same for the timer that deletes the due fields of an object.
+    pub fn has_due_fields_message(self, class: &str, object: &str) -> Result<bool, OdgmError> {
+        self.has_queue(class, object, DUE_FIELDS_SENDER)
+    }
+
+    fn has_queue(self, class: &str, object: &str, sender: &str) -> Result<bool, OdgmError> {
+        let receiver = keys::QUEUE.text(class).text(object);
+        let key = receiver.text(sender).text(object);
+        Ok(self.get::<()>(&key)?.is_some())
     }
 
     /// Whether an object is marked for a deletion that waits for its workflows.

@@ -4,6 +4,9 @@
 //! object, and reads compare it with the clock. Its record is a hidden field: the cache, snapshots
 //! and backups carry it like any other, and it goes with the object. Its key begins with a control
 //! character, so no guest or client can name it, and it sorts before all fields.
+//!
+//! A second hidden field, the [`DueField`], has the time at the start of its key. So one timer for
+//! the whole object finds the fields that are due without reading the others.
 
 use bytes::Bytes;
 use oprc_types::id::{ClassId, ObjectId};
@@ -13,7 +16,51 @@ use oprc_types::wire::{Field, FieldWrite};
 use super::field_range::FieldRange;
 use super::reader::Reader;
 use crate::error::OdgmError;
-use crate::records::{Head, TIME_PREFIX};
+use crate::records::{DUE_PREFIX, Head, TIME_PREFIX};
+
+/// The hexadecimal digits of the time in a [`DueField::position`].
+const TIME_DIGITS: usize = 16;
+
+/// An entry in an object's list of expiring fields, which is ordered by time and then by key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DueField {
+    /// When the field expires, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    /// The key of the field.
+    pub key: String,
+}
+
+impl DueField {
+    /// A string that sorts like the entry.
+    pub fn position(&self) -> String {
+        format!("{:0TIME_DIGITS$x}{}", self.at_ms, self.key)
+    }
+
+    /// The write that adds the entry.
+    pub fn insertion(&self) -> FieldWrite {
+        FieldWrite {
+            value: Some(Bytes::new()),
+            ..self.removal()
+        }
+    }
+
+    /// The write that removes the entry.
+    pub fn removal(&self) -> FieldWrite {
+        FieldWrite {
+            key: [DUE_PREFIX, &self.position()].concat(),
+            value: None,
+        }
+    }
+
+    fn parse(record: &str) -> Option<Self> {
+        let position = record.strip_prefix(DUE_PREFIX)?;
+        let (time, key) = position.split_at_checked(TIME_DIGITS)?;
+        Some(Self {
+            at_ms: u64::from_str_radix(time, 16).ok()?,
+            key: key.to_owned(),
+        })
+    }
+}
 
 /// The write that sets when a field expires, in milliseconds since the Unix epoch. `None` removes
 /// the time.
@@ -24,9 +71,9 @@ pub fn time_record(key: &str, at_ms: Option<u64>) -> FieldWrite {
     }
 }
 
-/// Whether a stored key is that of a time, and not of a field.
+/// Whether a stored key is that of a time or of a [`DueField`], and not of a field.
 pub fn is_time_record(key: &str) -> bool {
-    key.starts_with(TIME_PREFIX)
+    key.starts_with(TIME_PREFIX) || key.starts_with(DUE_PREFIX)
 }
 
 /// The key of the field and its time, if `record` is a time.
@@ -55,8 +102,8 @@ impl Reader {
     ) -> Result<Option<u64>, OdgmError> {
         // Each read of a field asks for its time, so the usual case builds no key.
         if let Some(record) = self.small(class, object, head)? {
-            let mut times = record.fields().filter(|(key, _)| is_time_record(key));
-            let time = times.find(|(stored, _)| stored[TIME_PREFIX.len()..] == *key);
+            let mut records = record.fields();
+            let time = records.find(|(stored, _)| stored.strip_prefix(TIME_PREFIX) == Some(key));
             return Ok(time.and_then(|(_, value)| parse_time(value)));
         }
         let record = self.value(class, object, head, &[TIME_PREFIX, key].concat())?;
@@ -106,6 +153,27 @@ impl Reader {
         let (records, _) = self.records(class, object, head, all)?;
         let times = records.iter().filter_map(parse_time_record);
         Ok(times.map(|(key, at_ms)| (key.to_owned(), at_ms)).collect())
+    }
+
+    /// The expiring fields from the [position](DueField::position) `from` on, earliest first: at
+    /// most `items`, with positions of about `bytes` in all. Also returns whether more follow.
+    pub fn due_fields(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+        head: &Head,
+        from: &str,
+        items: usize,
+        bytes: usize,
+    ) -> Result<(Vec<DueField>, bool), OdgmError> {
+        let keys = &KeyRange::with_prefix(DUE_PREFIX).starting_at(&[DUE_PREFIX, from].concat());
+        let range = FieldRange { keys, items, bytes };
+        let (records, more) = self.records(class, object, head, range)?;
+        let parse = |record: &Field| {
+            DueField::parse(&record.key)
+                .ok_or_else(|| OdgmError::corrupt("an expiring field", "its key"))
+        };
+        Ok((records.iter().map(parse).collect::<Result<_, _>>()?, more))
     }
 
     /// Like [`Self::field`], but `None` if the field has expired at `now_ms`.

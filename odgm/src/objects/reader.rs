@@ -16,8 +16,8 @@ use crate::error::OdgmError;
 use crate::messaging::keys as message_keys;
 use crate::messaging::keys::KeyParts as _;
 use crate::records::{
-    CONNECTION_PREFIX, Connection, Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, TimerRecord,
-    TimerTotals, connection_timer,
+    CONNECTION_PREFIX, Connection, Head, ObjectRecord, OutgoingMessage, ReadyKey, SMALL_BYTES_MAX,
+    TimerRecord, TimerTotals, connection_timer,
 };
 use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::key_layout::KeySpace;
@@ -218,6 +218,31 @@ impl Reader {
         let key = message_keys::timer_name(class, object.as_str(), name);
         let at: Option<ReadyKey> = self.scan_source().get(&self.space().message_record(&key))?;
         Ok(at.map(|at| at.at_ms))
+    }
+
+    /// The object's timer of this name. `None` if there is none.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn timer(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+        name: &str,
+    ) -> Result<Option<OutgoingMessage>, OdgmError> {
+        let stored = |key: &[u8]| self.space().message_record(key);
+        let name = message_keys::timer_name(class, object.as_str(), name);
+        let at: Option<ReadyKey> = self.scan_source().get(&stored(&name))?;
+        let Some(at) = at else { return Ok(None) };
+
+        let waiting = message_keys::TIMER.at(at);
+        let mut timer: Option<TimerRecord> = self.scan_source().get(&stored(&waiting))?;
+        if timer.is_none() {
+            let parked = message_keys::PARKED_TIMER.class(class);
+            let parked = parked.text(object.as_str()).at(at);
+            timer = self.scan_source().get(&stored(&parked))?;
+        }
+        Ok(timer.map(|timer| timer.outgoing))
     }
 
     /// Number and size of the object's messages that are not due yet.

@@ -211,10 +211,11 @@ fn is_removal(emitted: &Emitted) -> bool {
 }
 
 fn message_bytes(commit: &Commit) -> usize {
+    // A commit that deletes due fields replaces its own message by the timer for the next ones.
     let sends = commit
         .sends
         .iter()
-        .filter(|sent| !sent.message.is_deletion());
+        .filter(|sent| !sent.message.is_deletion() && sent.message.due_fields_from().is_none());
     list_bytes(sends.filter(|sent| !sent.message.kind().is_cancellation()))
 }
 

@@ -37,21 +37,23 @@ pub use self::locks::{
     BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
 };
 pub(crate) use self::messaging::{
-    AcceptMessages, CONNECTION_DUE_MS, CONNECTION_PREFIX, DELETED_INCARNATION, EnqueueInvocation,
-    FireTimers, GroupRecord, JobReference, JournalIndex, KeyList, MessageCommand, MessageOperation,
-    MessageReply, ObjectLetters, OutboxRecord, PurgeQueues, QueueRecord, ReadyRecord, RunSchedule,
-    TimerRecord, Totals, TrimOutbox, connection_timer,
+    AcceptMessages, CONNECTION_DUE_MS, CONNECTION_PREFIX, DELETED_INCARNATION, DUE_FIELDS_SENDER,
+    EXPIRY_SENDER, EnqueueInvocation, FireTimers, GroupRecord, JobReference, JournalIndex, KeyList,
+    MessageCommand, MessageOperation, MessageReply, ObjectLetters, OutboxRecord, PurgeQueues,
+    QueueRecord, ReadyRecord, RunSchedule, TimerRecord, Totals, TrimOutbox, connection_timer,
 };
 pub use self::messaging::{
-    AsyncInvocation, ChangeDeadLetters, Connection, DELETION_TIMER, DeadLetterAction,
-    DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, InvocationFailure,
-    JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent, Message, MessageEffects,
-    MessageKind, OutgoingMessage, PendingInvocation, Progress, ReadyKey, ReleasedCall,
-    ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd, StepFailure,
-    StepStart, TimerTotals, WorkflowEnd, field_timer, shortened_problem, step_task_key,
+    AsyncInvocation, ChangeDeadLetters, Connection, DELETION_TIMER, DUE_FIELDS_TIMER,
+    DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult,
+    IdleTime, InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent,
+    Message, MessageEffects, MessageKind, OutgoingMessage, PendingInvocation, Progress, ReadyKey,
+    ReleasedCall, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd,
+    StepFailure, StepStart, TimerTotals, WorkflowEnd, field_timer, shortened_problem,
+    step_task_key,
 };
 pub(crate) use self::object::{
-    CollectionSize, ObjectRecord, SIZE_PREFIX, SMALL_BYTES_MAX, TIME_PREFIX, is_entry_of,
+    CollectionSize, DUE_PREFIX, ObjectRecord, SIZE_PREFIX, SMALL_BYTES_MAX, TIME_PREFIX,
+    is_entry_of,
 };
 pub(crate) use self::outcomes::{PackedOutcome, StoredOutcomeRecord};
 pub(crate) use self::purge::{ClassRevisionRecord, PurgeClass, PurgeState};

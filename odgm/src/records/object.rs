@@ -25,6 +25,9 @@ use crate::error::OdgmError;
 /// small object as a whole, so this bounds the cost of a small change. This number is part of the
 /// log's meaning.
 pub(crate) const SMALL_BYTES_MAX: usize = 4 * 1024;
+/// The hidden fields that list the expiring fields in the order of their times begin with this.
+/// Needs `Feature::ValueExpiry`.
+pub(crate) const DUE_PREFIX: &str = "\0";
 /// The hidden field with the time at which a field expires has this before the key of that field.
 pub(crate) const TIME_PREFIX: &str = "\u{1}";
 /// The hidden field with the [`CollectionSize`] of a collection has this before its name.

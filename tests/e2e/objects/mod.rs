@@ -3,7 +3,9 @@
 mod conditional_create;
 mod edits;
 mod expiry;
+pub(crate) mod expiry_of_values;
 mod json_forms;
+mod lifetimes;
 mod listing;
 mod listing_fields;
 mod model_based;

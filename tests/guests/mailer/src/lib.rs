@@ -158,6 +158,28 @@ impl Guest for Mailer {
         fields::expire(&key, after);
     }
 
+    fn remember(first: u32, count: u32, after: u64) {
+        for number in first..first + count {
+            let key = format!("seen/{number}");
+            fields::set(&key, b"1");
+            fields::expire(&key, Some(after));
+        }
+    }
+
+    fn replace(key: String) {
+        fields::set(&key, b"1");
+    }
+
+    fn extend(key: String) {
+        let old = fields::get(&key).unwrap_or_default();
+        fields::set(&key, &[&old, &b"0"[..]].concat());
+    }
+
+    fn forget(key: String) {
+        fields::delete(&key);
+        fields::clear_collection(&key);
+    }
+
     fn tick(left: u32, delay: u64) {
         fields::increment("count", 1);
         if left == 0 {

@@ -12,6 +12,7 @@ from . import json_text
 from .classes import exported, exported_methods, parameters_of, takes_reply
 from .codec import each, passing, tolerantly
 from .errors import CallError, ValueMismatch
+from .expiry import note_expiry
 from .hints import hints_of
 from .host import imports
 from .names import wit_name
@@ -119,10 +120,14 @@ def expire(field: str, after: timedelta | None) -> None:
     """Sets the time after which a field is deleted; None if it is to remain.
 
     The field of an attribute has its name, and that of the entry `apple` of a `FieldMap` named
-    `stock` is `stock/apple`. The attribute then has its default again. The time stays if the field
-    is written, or deleted and created again.
+    `stock` is `stock/apple`. The attribute then has its default again.
+
+    The expiry belongs to the value. It stays if a later method changes something inside the value,
+    or counts with it as in `self.attempts += 1`. It ends if a later method deletes the field or
+    assigns another value.
     """
     note_write()
+    note_expiry(field)
     imports().fields.expire(field, None if after is None else milliseconds(after))
 
 

@@ -10,6 +10,7 @@ from typing import Any, Generic, NamedTuple, TypeVar, cast
 from . import defaults, json_text
 from .codec import Codec, all_are
 from .errors import ValueMismatch
+from .expiry import is_change_of, remove_old_expiry
 from .host import Fields
 from .values import ANY
 
@@ -138,8 +139,11 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         self._fields: Fields | None = None
         self._prefix = ""
         self._codec: Codec = ANY
+        # Until an entry is read, the host itself takes each write for a replacement.
+        self._is_read = False
 
     def __getitem__(self, key: str) -> V:
+        self._is_read = True
         entry = self._known.get(key)
         if entry and entry.value is not _UNREAD:
             self._recent[key] = None
@@ -158,7 +162,12 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
     def __setitem__(self, key: str, value: V) -> None:
         if self._added is not None and key not in self._known and key not in self:
             self._added.append(key)
+        entry = self._known.get(key)
+        old = entry.value if entry else self._paged.get(key)
         self._store(key, value)
+        # An upgrade, whose map has no prefix, converts values and does not replace them.
+        if self._is_read and self._fields and self._prefix and not is_change_of(old, value):
+            remove_old_expiry(self._field(key))
 
     def _store(self, key: str, value: V) -> None:
         field = self._field(key)
@@ -177,6 +186,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             raise KeyError(key)
 
     def __contains__(self, key: object) -> bool:
+        self._is_read = True
         if not isinstance(key, str):
             return False
         if self._fields:
@@ -252,6 +262,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _numbered(self, numbers: Sequence[int]) -> Iterator[V]:
         """Returns the values of the entries that have these numbers as their keys."""
+        self._is_read = True
 
         def pages() -> Iterator[_Page]:
             start, size = 0, _FIRST_PAGE
@@ -295,6 +306,7 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         limit: int | None = None,
     ) -> Iterator[_Page]:
         """A call in the loop of the caller can move the map, so each page asks for its place."""
+        self._is_read = True
         added = self._added = self._added if self._added is not None else []
         added_before = len(added)
 

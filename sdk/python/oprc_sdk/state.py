@@ -12,6 +12,7 @@ from .codec import Codec
 from .composite_codecs import is_cache
 from .defaults import computed_attributes
 from .errors import ValueMismatch
+from .expiry import forget_expiries, is_change_of, remove_old_expiry
 from .field_list import FieldList
 from .field_map import FieldMap, Released, is_same_value, read_field, text_of, value_of
 from .hints import type_hints
@@ -40,6 +41,7 @@ def running_on(state: "ObjectState | None", method: Callable[[], T]) -> T:
     """Runs `method` on `state`, which is None in a function."""
     global _running
     _running = state
+    forget_expiries()
     try:
         return method()
     finally:
@@ -168,6 +170,10 @@ class StateModel:
                 return
             if state.on_access:
                 state.on_access(f"self.{name}")
+            if name in self.values and (
+                name in state.unused or not is_change_of(_raw(instance, name), value)
+            ):
+                state.replaced.add(name)
             assign(instance, name, value)
             if name in state.unused:
                 state.load(name)
@@ -357,6 +363,8 @@ class ObjectState:
         self._defaults: dict[str, Any] = {}
         #: the loaded attributes whose fields lack their defaults, or those of new members
         self.unstored: set[str] = set()
+        #: the attributes with a new value, which does not get the expiry of the stored one
+        self.replaced: set[str] = set()
         #: the JSON and the summary of each attribute when it was loaded or saved last
         self._loaded: dict[str, tuple[bytes, object]] = {}
         self._attached = {name: getattr(self.instance, name) for name in model.collections}
@@ -414,6 +422,8 @@ class ObjectState:
         for name in self._model.values:
             if name in self._loaded:
                 self._save_change(name)
+        while self.replaced:
+            remove_old_expiry(self.replaced.pop())
         if not self.is_written or not (self.unused or self.unstored):
             return
 
@@ -446,6 +456,7 @@ class ObjectState:
         self._loaded.clear()
         self.unstored.clear()
         self.is_written = False
+        forget_expiries()
 
         for collection in self._attached.values():
             released |= _entries_of(collection)._release()
@@ -467,6 +478,7 @@ class ObjectState:
 
         self._loaded.clear()
         self.unstored.clear()
+        self.replaced.clear()
         self.is_written = False
         self.deletion = None
 

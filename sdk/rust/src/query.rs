@@ -191,7 +191,11 @@ impl<C: Callee, T: Value> Field<C, T> {
     }
 
     /// Sets the time after which this object's field has its initial value again; none if it is to
-    /// remain. The time stays if the field is written.
+    /// remain.
+    ///
+    /// The expiry belongs to the value. It stays if a later method changes a number, a struct or a
+    /// collection, also by assigning another one: call `expire(None)` to end it then. It ends if
+    /// the field gets another string or boolean, or changes between `Some` and `None`.
     pub fn expire(&self, after: Option<Duration>) {
         let (class, key) = (C::deployed_name(), &self.key);
         if context::self_().is_none_or(|own| own.class != class) || key.contains("#/") {

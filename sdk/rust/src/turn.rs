@@ -2,12 +2,15 @@
 //! them.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 thread_local! {
     /// The name of the running class in the source, and the one under which it is deployed.
     static CLASS: RefCell<Option<(&'static str, String)>> = const { RefCell::new(None) };
     static HAS_WRITTEN: Cell<bool> = const { Cell::new(false) };
     static DELETION: Cell<Option<Deletion>> = const { Cell::new(None) };
+    /// The fields whose expiry the method or step has set.
+    static TIMED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// How a method has asked to end its object.
@@ -22,6 +25,7 @@ pub(crate) struct Outer {
     class: Option<(&'static str, String)>,
     has_written: bool,
     deletion: Option<Deletion>,
+    timed: BTreeSet<String>,
 }
 
 /// Begins a run of the class with the name `declared`, which is deployed as `deployed`.
@@ -30,6 +34,7 @@ pub(crate) fn begin(declared: &'static str, deployed: String) -> Outer {
         class: CLASS.replace(Some((declared, deployed))),
         has_written: HAS_WRITTEN.take(),
         deletion: DELETION.take(),
+        timed: TIMED.take(),
     }
 }
 
@@ -38,6 +43,7 @@ impl Drop for Outer {
         CLASS.set(self.class.take());
         HAS_WRITTEN.set(self.has_written);
         DELETION.set(self.deletion);
+        TIMED.set(std::mem::take(&mut self.timed));
     }
 }
 
@@ -63,6 +69,20 @@ pub(crate) fn note_write() {
 /// Returns whether there was such a change since the last call of this function.
 pub(crate) fn take_write() -> bool {
     HAS_WRITTEN.take()
+}
+
+/// Notes that the method has set the expiry of a field. It applies to the value that is stored when
+/// the method or step ends.
+pub(crate) fn note_expiry(key: &str) {
+    TIMED.with_borrow_mut(|timed| timed.insert(key.to_owned()));
+}
+
+pub(crate) fn has_set_expiry(key: &str) -> bool {
+    TIMED.with_borrow(|timed| timed.contains(key))
+}
+
+pub(crate) fn forget_expiries() {
+    TIMED.take();
 }
 
 pub(crate) fn request_deletion(deletion: Deletion) {

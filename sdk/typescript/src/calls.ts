@@ -1,5 +1,6 @@
 import { AMBIGUOUS, Declaration, externalKey, type Callee } from "./declaration.js";
 import { CallError, named } from "./errors.js";
+import { noteExpiry } from "./expiry.js";
 import { host } from "./host.js";
 import type { DueTime, InvokeError, ObjectRef } from "./imports.js";
 import { parse, toBytes, toText, type Json, type Members } from "./json.js";
@@ -370,11 +371,13 @@ export function cancelTimer(key: string): boolean {
  * field of a property has its name, and that of the entry `apple` of a {@link FieldMap} `stock` is
  * `stock/apple`.
  *
- * The property then has its initial value again. The time stays if the field is written, or deleted
- * and created again.
+ * The property then has its initial value again. The expiry belongs to the value. It stays if a
+ * later method changes something inside the value, or counts with it as in `this.attempts++`. It
+ * ends if a later method deletes the field or assigns another value.
  */
 export function expire(field: string, delay: number | undefined): void {
   noteWrite();
+  noteExpiry(field);
   host("fields").expire(field, delay == null ? undefined : milliseconds(delay));
 }
 

@@ -1,4 +1,5 @@
 import { ValueError } from "./errors.js";
+import { isChangeOf, removeOldExpiry } from "./expiry.js";
 import { loadedFrom, textOf } from "./field_text.js";
 import type { FieldStore, Option } from "./imports.js";
 import type { Json } from "./json.js";
@@ -78,6 +79,8 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   #place: Place | undefined;
   /** Reads the texts of entries in memory, which are from an earlier place. */
   #earlierType: FieldCodec | undefined;
+  /** Until an entry is read, the host itself takes each `set` for a replacement. */
+  #isRead = false;
 
   /**
    * Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now
@@ -197,6 +200,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
 
   get(key: string): V | undefined {
     key = String(key);
+    this.#isRead = true;
     const known = this.#known.get(key);
     if (known && "value" in known) {
       this.#recent.add(key);
@@ -209,12 +213,19 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   set(key: string, value: V): this {
     key = String(key);
     if (this.#added && !this.#known.has(key) && !this.has(key)) this.#added.push(key);
+    // An upgrade, whose map has no prefix, converts values and does not replace them.
+    const keepsExpiry =
+      !this.#isRead ||
+      !this.#place?.prefix ||
+      isChangeOf((this.#known.get(key) as { value?: V } | undefined)?.value, value);
     this.#store(key, value);
+    if (!keepsExpiry) removeOldExpiry(this.#field(key));
     return this;
   }
 
   has(key: string): boolean {
     key = String(key);
+    this.#isRead = true;
     return this.#place
       ? this.#place.fields.missing([this.#field(key)]).length === 0
       : this.#known.has(key);
@@ -311,6 +322,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   /** Yields up to `limit` entries of these pages. It sees what the loop of the caller writes. */
   *#iterate(pages: Iterable<Page>, part: Part, limit: number = Infinity): Generator<unknown> {
     if (limit === 0) return;
+    this.#isRead = true;
     for (const page of pages) {
       const { keys } = page;
       const known = this.#known;

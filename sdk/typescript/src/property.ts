@@ -1,5 +1,6 @@
 // A property with one field. It is loaded at its first use, and encoded only after a use.
 import { ValueError } from "./errors.js";
+import { removeOldExpiry } from "./expiry.js";
 import type { CountedFields } from "./field_map.js";
 import { loadedFrom, textOf } from "./field_text.js";
 import { toBytes } from "./json.js";
@@ -19,6 +20,8 @@ export class Property {
    * - `missing`: the same, but there is no field.
    */
   state: "unused" | "parsed" | "compared" | "incomplete" | "missing" = "unused";
+  /** The method has assigned a new value, which does not get the expiry of the stored one. */
+  isReplaced = false;
   #type: FieldCodec;
   #fields: CountedFields;
   /** Undefined for a property that has never had a value. */
@@ -104,6 +107,7 @@ export class Property {
     this.value = initial;
     this.#text = undefined;
     this.state = "unused";
+    this.isReplaced = false;
   }
 
   /** Writes the field if the value has changed. */
@@ -120,6 +124,12 @@ export class Property {
       this.state = "compared";
     }
     this.#text = text;
+  }
+
+  /** Follows `saveChange`, so that the host names the write if it refuses both. */
+  saveReplacement(): void {
+    this.isReplaced = false;
+    if (this.state !== "missing") removeOldExpiry(this.name);
   }
 
   hasUnstoredInitial(): boolean {

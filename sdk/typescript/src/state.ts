@@ -2,6 +2,7 @@
 //
 // The loops that each call runs use indices, because an iterator is expensive in QuickJS.
 import { ValueError } from "./errors.js";
+import { forgetExpiries, isChangeOf } from "./expiry.js";
 import { FieldList } from "./field_list.js";
 import { FieldMap, type CountedFields } from "./field_map.js";
 import { loadedFrom } from "./field_text.js";
@@ -67,6 +68,7 @@ let running: ObjectState | undefined;
 /** `state` is undefined in a function, and after the method. */
 export function setRunning(state: ObjectState | undefined): void {
   running = state;
+  if (state) forgetExpiries();
 }
 
 export const runningState = (): ObjectState | undefined => running;
@@ -348,6 +350,7 @@ export class ObjectState {
       // after `delete this.name`
       if (!Object.hasOwn(this.instance, property.name)) this.#use(property).value = undefined;
       property.saveChange();
+      if (property.isReplaced) property.saveReplacement();
       mayLackInitial ||= property.state === "unused" || property.hasUnstoredInitial();
     }
     if (!mayLackInitial || (!this.#isWritten && this.#fields.writes === 0)) return;
@@ -382,6 +385,7 @@ export class ObjectState {
     for (const { attached } of this.#collections) FieldMap.unload(entriesOf(attached));
     this.#isWritten = false;
     this.#fields.writes = 0;
+    forgetExpiries();
   }
 
   /** Connects a member of the new instance to its fields. */
@@ -407,6 +411,7 @@ export class ObjectState {
     const accessors = {
       get: () => (property.state === "unused" ? this.#use(property) : property).value,
       set: (value: unknown) => {
+        property.isReplaced ||= property.state === "unused" || !isChangeOf(property.value, value);
         if (property.replace(value)) return;
         this.#use(property).value = value;
         // An assignment to a property without a field is a write, also one of its initial value.

@@ -4,6 +4,7 @@
 mod board;
 mod build_cache;
 mod evolution;
+mod expiry;
 mod generated_types;
 mod guide_pages;
 mod jobs;

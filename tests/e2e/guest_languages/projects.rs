@@ -26,6 +26,7 @@ pub(super) struct Components {
     pub(super) values: Bytes,
     pub(super) order_1: Bytes,
     pub(super) order_2: Bytes,
+    pub(super) show: Bytes,
     /// The editions `v1` and `v2` of the class that `tests/guests/saga` has in Rust.
     pub(super) sagas: [Bytes; 2],
 }
@@ -247,6 +248,7 @@ fn build_each(
         values: component("Values", "values"),
         order_1: component("Order", "order_1"),
         order_2: component("Order", "order_2"),
+        show: component("Show", "show"),
         sagas,
     }
 }

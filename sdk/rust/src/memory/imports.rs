@@ -90,7 +90,14 @@ pub(crate) mod fields {
     }
 
     pub(crate) fn delete(key: &str) -> bool {
-        with(|world| world.object_to_change("a write").fields.remove(key)).is_some()
+        with(|world| {
+            let object = world.object_to_change("a write");
+            let existed = object.fields.remove(key).is_some();
+            if existed {
+                object.expirations.remove(key);
+            }
+            existed
+        })
     }
 
     pub(crate) fn collection_size(name: &str) -> u64 {

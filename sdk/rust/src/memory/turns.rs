@@ -270,6 +270,9 @@ fn without_expired(world: &mut World) -> &Object {
     for (key, _) in object.expirations.extract_if(.., |_, due| *due <= now) {
         object.fields.remove(&key);
     }
+    // A field that did not exist at the end of its turn has got no expiry.
+    let fields = &object.fields;
+    object.expirations.retain(|key, _| fields.contains_key(key));
     object
 }
 

@@ -36,7 +36,7 @@ pub struct FieldMap<T> {
     read: FrozenBTreeMap<String, Box<(String, T)>>,
     changed: BTreeMap<String, Changed<T>>,
     /// Keys, with their lifetimes in milliseconds.
-    expirations: Vec<(String, Option<u64>)>,
+    expirations: BTreeMap<String, Option<u64>>,
 }
 
 /// An entry that the method could have changed.
@@ -45,6 +45,8 @@ struct Changed<T> {
     value: Option<T>,
     /// None if it is not stored.
     baseline: Option<Baseline>,
+    /// The stored value is gone, and with it its expiry.
+    is_replaced: bool,
 }
 
 /// An entry of a [`FieldMap`], which need not exist.
@@ -56,7 +58,7 @@ impl<T> Default for FieldMap<T> {
             source: None,
             read: FrozenBTreeMap::new(),
             changed: BTreeMap::new(),
-            expirations: Vec::new(),
+            expirations: BTreeMap::new(),
         }
     }
 }
@@ -104,39 +106,54 @@ impl<T: Value> FieldMap<T> {
 
     /// Sets the value of an entry, and returns the one that it had.
     pub fn insert(&mut self, key: impl Into<String>, value: T) -> Option<T> {
-        self.entry(key).0.replace(value)
+        let key = key.into();
+        let was_read = self.changed.contains_key(&key) || self.read.get(&key).is_some();
+        let entry = self.change(key);
+        // A counter keeps its expiry.
+        entry.is_replaced |= entry.baseline.is_some() && !(was_read && storage::is_number(&value));
+        entry.value.replace(value)
     }
 
     /// Removes an entry, and returns its value.
     pub fn remove(&mut self, key: &str) -> Option<T> {
-        self.entry(key).0.take()
+        self.expirations.remove(key);
+        let entry = self.change(key.to_owned());
+        entry.is_replaced = true;
+        entry.value.take()
     }
 
     /// Returns an entry, to change or to create it.
     pub fn entry(&mut self, key: impl Into<String>) -> Entry<'_, T> {
-        let key = key.into();
+        Entry(&mut self.change(key.into()).value)
+    }
+
+    fn change(&mut self, key: String) -> &mut Changed<T> {
         if !self.changed.contains_key(&key) {
             let known = self.read.as_mut().remove(&key).map(|entry| entry.1);
             let value = known.or_else(|| self.load_entry(&key));
             let baseline = value.as_ref().map(Baseline::of);
-            self.changed
-                .insert(key.clone(), Changed { value, baseline });
+            let entry = Changed {
+                value,
+                baseline,
+                is_replaced: false,
+            };
+            self.changed.insert(key.clone(), entry);
         }
-        Entry(&mut self.changed.get_mut(&key).expect("it was added").value)
+        self.changed.get_mut(&key).expect("it was added")
     }
 
     /// Removes all entries, at a cost that does not grow with their number.
     pub fn clear(&mut self) {
-        *self = Self {
-            expirations: mem::take(&mut self.expirations),
-            ..Self::default()
-        };
+        *self = Self::default();
     }
 
-    /// Sets the time after which an entry is deleted; none if it is to remain. The time stays if
-    /// the entry is written, or removed and inserted again.
+    /// Sets the time after which an entry is deleted; none if it is to remain.
+    ///
+    /// The expiry belongs to the value. It stays if a later method changes the value through
+    /// [`Self::get_mut`] or [`Self::entry`], or reads a number and inserts another one. It ends if
+    /// the entry is removed, or a later method inserts any other value.
     pub fn expire(&mut self, key: impl Into<String>, after: Option<Duration>) {
-        self.expirations.push((key.into(), after.map(milliseconds)));
+        self.expirations.insert(key.into(), after.map(milliseconds));
     }
 
     /// Returns the entries, ordered by key. They are read in pages from the end that is used, so
@@ -206,10 +223,16 @@ impl<T: Value> FieldMap<T> {
 
     /// Writes the changed entries to the map `name`, and leaves its other fields.
     pub(super) fn save_changes(&self, name: &str) {
-        for (key, Changed { value, baseline }) in &self.changed {
+        for (key, entry) in &self.changed {
             let field = format!("{name}/{key}");
-            match value {
-                Some(value) => storage::store(&field, value, baseline.as_ref()),
+            let baseline = entry.baseline.as_ref();
+            match &entry.value {
+                Some(value) => {
+                    storage::store(&field, value, baseline);
+                    if entry.is_replaced && baseline.is_some() {
+                        storage::remove_old_expiry(&field);
+                    }
+                }
                 None if baseline.is_some() => storage::delete(&field),
                 None => {}
             }

@@ -121,8 +121,8 @@ impl<T: Value + Sync> Stored for Lazy<T> {
 
     fn save(&mut self, key: &str, _: Option<&Baseline>) {
         match (&self.source, &self.baseline) {
-            (None, _) => storage::store(key, &**self, None),
-            (Some(_), Some(baseline)) => storage::store(key, &**self, Some(baseline)),
+            (None, _) => storage::store_property(key, &**self, None),
+            (Some(_), Some(baseline)) => storage::store_property(key, &**self, Some(baseline)),
             (Some(_), None) => {}
         }
     }

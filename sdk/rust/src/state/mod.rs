@@ -99,6 +99,7 @@ pub fn write<S: State, R, E>(method: impl FnOnce(&mut S) -> Result<R, E>) -> Res
     for ((key, field), baseline) in fields.iter_mut().zip(&baselines) {
         field.save(key, baseline.as_ref());
     }
+    turn::forget_expiries();
     if turn::take_write() && !maybe_missing.is_empty() {
         store_initial_values(&fields, &maybe_missing);
     }

@@ -52,7 +52,8 @@ fn inexact(value: &impl Serialize, error: &serde_json::Error) -> String {
 
 /// Sets a field, unless the value equals its `baseline`. A value that could not be read again ends
 /// the call: it is nested too deeply, or its `Serialize` and `Deserialize` do not agree.
-pub(crate) fn store<T>(key: &str, value: &T, baseline: Option<&Baseline>)
+/// Returns the JSON that it has written.
+pub(crate) fn store<T>(key: &str, value: &T, baseline: Option<&Baseline>) -> Option<String>
 where
     T: Serialize + DeserializeOwned,
 {
@@ -62,13 +63,60 @@ where
         Err(error) => *before == inexact(value, error),
     };
     if baseline.is_some_and(is_as) {
-        return;
+        return None;
     }
-    match json.and_then(|json| json::parse::<T>(json.as_bytes()).map(|_| json)) {
-        Ok(json) => fields::set(key, json.as_bytes()),
-        Err(error) => abort(&format!("the field {key} cannot be stored: {error}")),
-    }
+    let json = json
+        .and_then(|json| json::parse::<T>(json.as_bytes()).map(|_| json))
+        .unwrap_or_else(|error| abort(&format!("the field {key} cannot be stored: {error}")));
+    fields::set(key, json.as_bytes());
     turn::note_write();
+    Some(json)
+}
+
+/// Like [`store`], for a field of the class that a method may have changed or assigned. Rust does
+/// not tell these apart. A struct, collection or number counts as changed, and keeps its expiry.
+/// Any other value, or one of another kind, counts as a new one.
+pub(crate) fn store_property<T>(key: &str, value: &T, baseline: Option<&Baseline>)
+where
+    T: Serialize + DeserializeOwned,
+{
+    let Some(json) = store(key, value, baseline) else {
+        return;
+    };
+    let old_kind = baseline.and_then(|Baseline(before)| changeable_kind(before));
+    if old_kind.is_none() || old_kind != changeable_kind(&json) {
+        remove_old_expiry(key);
+    }
+}
+
+/// The kinds of JSON whose values a method changes without replacing them.
+#[derive(PartialEq, Eq)]
+enum Changeable {
+    Object,
+    Array,
+    Number,
+}
+
+fn changeable_kind(json: &str) -> Option<Changeable> {
+    match json.bytes().next()? {
+        b'{' => Some(Changeable::Object),
+        b'[' => Some(Changeable::Array),
+        b'-' | b'0'..=b'9' => Some(Changeable::Number),
+        _ => None,
+    }
+}
+
+/// Returns whether a value is stored as a number.
+pub(super) fn is_number(value: &impl Serialize) -> bool {
+    json::exact(value).is_ok_and(|json| changeable_kind(&json) == Some(Changeable::Number))
+}
+
+/// Removes the expiry of a field's earlier value. The host would keep it, because the SDK has read
+/// that value.
+pub(super) fn remove_old_expiry(key: &str) {
+    if !turn::has_set_expiry(key) {
+        fields::expire(key, None);
+    }
 }
 
 /// Deletes a field, if it exists.
@@ -88,6 +136,7 @@ pub(crate) fn clear_collection(name: &str) {
 /// Deletes a field after this number of milliseconds, or never.
 pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
     fields::expire(key, after_ms);
+    turn::note_expiry(key);
     turn::note_write();
 }
 

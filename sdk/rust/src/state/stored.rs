@@ -76,7 +76,7 @@ impl<T: Value + Sync> Stored for T {
     }
 
     fn save(&mut self, key: &str, baseline: Option<&Baseline>) {
-        storage::store(key, self, baseline);
+        storage::store_property(key, self, baseline);
     }
 
     fn json(&self) -> Option<String> {

@@ -143,6 +143,11 @@ impl Notebook {
         self.token.replace(token.to_owned())
     }
 
+    /// Sets a token that does not expire, and returns the earlier one.
+    pub fn stay_signed_in(&mut self, token: &str) -> Option<String> {
+        self.token.replace(token.to_owned())
+    }
+
     /// Logs hours in a minute.
     pub fn plan(&mut self, hours: f64) {
         Self::timer("plan", Duration::from_mins(1)).log(hours);

@@ -207,6 +207,9 @@ in_both!(timers_messages_and_calls_follow_their_turns, {
     advance!(MINUTE);
     assert_eq!((book.log(0.0), book.drop_plan()), (4.0, false));
     assert_eq!(book.sign_in("three"), None);
+    book.stay_signed_in("four");
+    advance!(2 * MINUTE);
+    assert_eq!(book.sign_in("five").as_deref(), Some("four"));
 
     book.plan(1.0);
     book.burn();

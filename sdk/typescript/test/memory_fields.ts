@@ -6,6 +6,9 @@ export interface MemoryFields extends FieldStore {
   read: string[];
   /** The key of each write. */
   written: string[];
+  /** The key of each call of `expire`. */
+  timed: string[];
+  expire(key: string): void;
   /** Returns all fields. */
   texts(): Record<string, string>;
 }
@@ -15,6 +18,7 @@ export function memoryFields(): MemoryFields {
   const stored = new Map<string, string>();
   const read: string[] = [];
   const written: string[] = [];
+  const timed: string[] = [];
   const sorted = () => [...stored.keys()].sort();
   const entriesOf = (name: string) => sorted().filter((key) => key.startsWith(`${name}/`));
   const jsonArray = (keys: string[]) => {
@@ -25,6 +29,8 @@ export function memoryFields(): MemoryFields {
   return {
     read,
     written,
+    timed,
+    expire: (key) => void timed.push(key),
     texts: () => Object.fromEntries(sorted().map((key) => [key, stored.get(key)!])),
     getText: (key) => (read.push(key), stored.get(key)),
     getJson: (prefix, keys) => jsonArray(keys.map((key) => prefix + key)),

@@ -93,6 +93,20 @@ test("later only changed properties are written", () => {
   assert.deepEqual([fields.written, fields.texts().options], [["options"], '{"volume":6}']);
 });
 
+test("an assignment ends the expiry of the old value, and a change inside it does not", () => {
+  call((cart) => void cart.stock.set("apple", { count: 1 }));
+  call((cart) => {
+    cart.options.volume++;
+    cart.stock.set("apple", cart.stock.get("apple")!);
+  });
+  assert.deepEqual(fields.timed, []);
+  call((cart) => {
+    cart.owner = "ann";
+    cart.stock.set("apple", { ...cart.stock.get("apple")! });
+  });
+  assert.deepEqual(fields.timed, ["stock/apple", "owner"]);
+});
+
 test("only the fields that a method uses are read", () => {
   call((cart) => (cart.owner = "ann"));
   fields.read.length = 0;

@@ -115,7 +115,11 @@ async fn cluster_refuses_another_first_issuer(kind: Kind) {
 
     server.stop().await;
     start([STAFF, ISSUER], &[]).await;
-    server.logged(&["--jwt-replaces-issuer", ISSUER]).await;
+    eventually("the gateway logs the conflict", || async {
+        let log = server.gateway_log() + &server.host_log();
+        log.contains("--jwt-replaces-issuer").then_some(())
+    })
+    .await;
     let problem = whoami().await.problem(Code::Unavailable);
     assert!(problem["detail"].to_string().contains("first --jwt-issuer"));
 

@@ -103,13 +103,13 @@ impl Language {
         let folder = empty_folder(&format!("sdk-{self:?}-{class}"));
         let project = &self.new_project(&folder);
         shell(project, "rm -rf test");
+        let mut rust_project = None;
         let components = sources.map(|source| {
             let write = |main| fs::write(project.join(main), &source).unwrap();
             let component = match self {
                 Self::Rust => {
                     write("src/lib.rs");
-                    let locked = Project::at(project);
-                    return fs::read(project.join(build_rust(&locked))).unwrap().into();
+                    build_rust(rust_project.get_or_insert_with(|| Project::at(project)))
                 }
                 Self::TypeScript => {
                     write("src/index.ts");

@@ -12,7 +12,7 @@ use prost::Message as _;
 
 use crate::catalog::records::{CatalogItem, CatalogRecord};
 use crate::error::OdgmError;
-use crate::messaging::keys::{PARKED_TIMER, TIMER};
+use crate::messaging::keys::{PARKED_TIMER, TIMER, UNNAMED_TIMER_PREFIX};
 use crate::objects::field_times::parse_time_record;
 use crate::raft::{BackupPiece, Pair, split_key};
 use crate::records::{DUE_PREFIX, ObjectRecord, SIZE_PREFIX, TimerRecord};
@@ -139,8 +139,10 @@ impl BackupObjects {
     fn count_timer(&mut self, stored: Bytes) -> Result<(), OdgmError> {
         let TimerRecord { outgoing, class } = TimerRecord::decode(stored)
             .map_err(|error| OdgmError::corrupt("a timer in the backup", error))?;
-        // The names of the platform's timers begin with a zero byte.
-        let is_of_guest = outgoing.key.is_none_or(|name| !name.starts_with('\0'));
+        // The names that the platform gives begin with a zero byte.
+        let is_of_guest = outgoing
+            .key
+            .is_none_or(|name| !name.starts_with('\0') || name.starts_with(UNNAMED_TIMER_PREFIX));
         if class == self.class && is_of_guest {
             *self.timers.entry(outgoing.message.from_object).or_default() += 1;
         }

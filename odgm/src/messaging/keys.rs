@@ -78,6 +78,9 @@ pub(crate) const ERASURE_TIME: Kind = Kind(&[0x09, 0x18]);
 pub(super) const OUTBOX: Kind = Kind(&[0x0a, 0x00]);
 pub(crate) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
 
+/// A delayed message that an object sends to itself without a name gets a name with this prefix.
+pub(crate) const UNNAMED_TIMER_PREFIX: &str = "\0own/";
+
 /// Builds a key from its kind, part by part. A key that lacks its last parts is the prefix of all
 /// keys that have the others.
 pub(crate) trait KeyParts: Into<Vec<u8>> {

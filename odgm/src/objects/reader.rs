@@ -273,9 +273,10 @@ impl Reader {
                 .keys()
                 .try_fold(0, |count: u64, key| key.map(|_| count + 1))
         };
-        // The names of the platform's timers begin with a zero byte. The total includes these
-        // timers, except for the connections.
-        Ok((total + count(CONNECTION_PREFIX)?).saturating_sub(count("\0")?))
+        // The names that the platform gives begin with a zero byte. Among these timers, the total
+        // lacks the connections, and the unnamed messages belong to the methods.
+        let kept = count(CONNECTION_PREFIX)? + count(message_keys::UNNAMED_TIMER_PREFIX)?;
+        Ok((total + kept).saturating_sub(count("\0")?))
     }
 
     /// A connection of the object, open or closed.

@@ -147,7 +147,11 @@ fn send_call(
     // A deletion finds timers by their names, and this one would create the object again. The
     // control character hides the name from guests and clients.
     if is_own_call && !is_due && outgoing.key.is_none() {
-        outgoing.key = Some(format!("\0own/{}", outgoing.message.id));
+        outgoing.key = Some(format!(
+            "{}{}",
+            keys::UNNAMED_TIMER_PREFIX,
+            outgoing.message.id
+        ));
     }
 
     let at = ReadyKey {

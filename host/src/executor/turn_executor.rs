@@ -542,7 +542,9 @@ impl TurnExecutor {
     ) -> RunOutcome {
         let context = Arc::new(call_context(class, call).replay_if(mode.state().is_replay()));
         let can_be_refused = context.authorization.is_some() && !context.is_replay;
-        let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
+        let mut run =
+            MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
+        run.external.record_clock(call.source.begun_ms());
         let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
         let (result, run) = self
             .guests

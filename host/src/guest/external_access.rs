@@ -15,10 +15,10 @@ use oprc_types::clock::now_ms;
 use oprc_types::error::Problem;
 use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Invoke, Purpose};
-use oprc_wasm::journal::EffectList;
+use oprc_wasm::journal::{ClockReadings, EffectList};
 use oprc_wasm::{
-    AttemptTimes, CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis,
-    OutgoingContext, OutputGateCheck, RequestEffect,
+    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
+    OutputGateCheck, RequestEffect,
 };
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::grid::object_client::ObjectClient;
 use crate::problems::ExternalEffects;
 use crate::turn::output_gate::OutputGate;
-use crate::turn::request::{Delivery, TurnSource};
+use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
 
 /// What becomes of the calls and HTTP requests of a run.
@@ -101,8 +101,8 @@ pub(crate) struct ExternalAccess {
     pub(super) authorization: AuthorizationState,
     /// When the task has begun, if the run is not its first attempt.
     pub(super) retried_since_ms: Option<u64>,
-    /// When the task or the message of a function was created, if all its attempts know that time.
-    pub(super) begun_ms: Option<u64>,
+    /// Set if the ids of the run's calls and requests leave out its readings of the clock.
+    pub(super) readings: Option<ClockReadings>,
     /// What a function must acquire before its first effect.
     pub(super) claim: Option<Arc<EffectClaim>>,
     /// Set if the run is one of a live method.
@@ -126,7 +126,7 @@ impl ExternalAccess {
             reads_only,
             authorization: AuthorizationState::NotAsked,
             retried_since_ms: None,
-            begun_ms: None,
+            readings: None,
             claim: None,
             live: None,
             calls: 0,
@@ -174,10 +174,11 @@ impl ExternalAccess {
         Some(self.mode.durable()?.get(own?, call))
     }
 
-    /// The timestamps that do not identify the calls and requests of work from `begun_ms`.
-    fn attempt_times(&self, begun_ms: Option<u64>) -> AttemptTimes {
+    /// Notes the run's readings of the clock, if it is an attempt of work that was created at
+    /// `begun_ms`.
+    pub(crate) fn record_clock(&mut self, begun_ms: Option<u64>) {
         let begun_ms = begun_ms.filter(|ms| self.client.catalog().has_timeless_keys(*ms));
-        begun_ms.map(AttemptTimes::since).unwrap_or_default()
+        self.readings = begun_ms.map(ClockReadings::since);
     }
 
     /// Makes the next nested call of the run.
@@ -232,8 +233,8 @@ impl ExternalAccess {
         if let Ok(CallPlan::Send(outgoing)) = &mut plan
             && is_function
         {
-            let times = self.attempt_times(self.begun_ms);
-            self.function_calls.identify(call.kind, times, outgoing);
+            self.function_calls
+                .identify(call.kind, self.readings.as_ref(), outgoing);
             if let Some(since_ms) = self.retried_since_ms.filter(|_| !outgoing.reads_only()) {
                 let age_ms = now_ms().saturating_sub(since_ms);
                 let checked = check_outcome_is_kept(&outgoing.callee, age_ms, &client.catalog());
@@ -315,9 +316,6 @@ impl ExternalAccess {
         };
         let key_salt = turn.as_ref().map(|turn| turn.record.key_salt());
 
-        let delivery = turn.as_ref().and_then(|it| it.record.source().delivery());
-        let begun_ms = self.begun_ms.or(delivery.and_then(Delivery::begun_ms));
-
         let claim = self.claim.clone();
         let gate: OutputGateCheck =
             Box::new(move |effect, until| match (effect, turn.clone(), &gate) {
@@ -337,7 +335,6 @@ impl ExternalAccess {
             effects: self.effect_list().clone(),
             key_basis,
             key_salt: key_salt.unwrap_or_default(),
-            times: self.attempt_times(begun_ms),
             may_be_replayed,
             gate,
         }

@@ -14,7 +14,7 @@ use oprc_types::read_set::Dependency;
 use oprc_types::wire::{
     Consistency, EffectState, FieldPage, ListFields, TurnEffects, WriteMode, WriteObject,
 };
-use oprc_wasm::journal::ClockUse;
+use oprc_wasm::journal::{ClockReadings, ClockUse};
 use oprc_wasm::{
     BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, ObjectAccess, ObjectRead,
     OutgoingContext, PageRange, TaskContext, journal,
@@ -55,7 +55,9 @@ impl FunctionAccess {
         sent_ms: Option<u64>,
     ) -> Self {
         let mut access = Self::new(client, false);
-        access.external.begun_ms = task.retried_since_ms.or(sent_ms);
+        access
+            .external
+            .record_clock(task.retried_since_ms.or(sent_ms));
         access.external.retried_since_ms = task.retried_since_ms;
         access.task = Some(Box::new(task));
         access
@@ -115,6 +117,10 @@ impl FunctionAccess {
 impl ObjectAccess for FunctionAccess {
     fn task(&self) -> Option<&TaskContext> {
         self.task.as_deref()
+    }
+
+    fn clock_readings(&self) -> Option<&ClockReadings> {
+        self.external.readings.as_ref()
     }
 
     fn clock_use(&self) -> Option<&ClockUse> {

@@ -10,7 +10,8 @@ use oprc_types::catalog::{CatalogView, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::loose_names;
-use oprc_wasm::{AttemptTimes, Callee};
+use oprc_wasm::Callee;
+use oprc_wasm::journal::ClockReadings;
 
 use super::nested_calls::{OutgoingCall, short_hash};
 use crate::components::class_registry::find_class;
@@ -26,16 +27,16 @@ pub(super) struct FunctionCalls {
 }
 
 impl FunctionCalls {
-    /// Gives the next call its id. For a task, the `times` in the arguments do not count.
+    /// Gives the next call its id. The `readings` in the arguments of a task's call do not count.
     pub(super) fn identify(
         &mut self,
         kind: MethodKind,
-        times: AttemptTimes,
+        readings: Option<&ClockReadings>,
         outgoing: &mut OutgoingCall,
     ) {
         let mut callee = outgoing.callee.clone();
         if kind == MethodKind::Task
-            && let Cow::Owned(masked) = times.mask(&callee.payload)
+            && let Some(Cow::Owned(masked)) = readings.map(|it| it.mask(&outgoing.callee.payload))
         {
             callee.payload = masked.into();
         }

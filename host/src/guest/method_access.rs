@@ -13,7 +13,7 @@ use oprc_types::key_range::{KeyRange, collection_of};
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::read_set::Dependency;
 use oprc_types::wire::{ConnectionId, ConnectionStep, Emitted, Field, Notice};
-use oprc_wasm::journal::{Answer, ClockUse, Journal};
+use oprc_wasm::journal::{Answer, ClockReadings, ClockUse, Journal};
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
     ObjectRead, OutgoingContext, WorkflowSteps,
@@ -451,6 +451,10 @@ impl ObjectAccess for MethodAccess {
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
         self.external.outgoing_http(call, Some(&self.snapshot))
+    }
+
+    fn clock_readings(&self) -> Option<&ClockReadings> {
+        self.external.readings.as_ref()
     }
 
     fn clock_use(&self) -> Option<&ClockUse> {

@@ -466,17 +466,9 @@ fn ids_of_nested_calls_never_change() {
     assert_eq!(id(&outgoing), "nested a620ce726ec2de7271792a8b5ae5a6e6");
 
     let mut calls = FunctionCalls::default();
-    calls.identify(
-        MethodKind::Plain,
-        oprc_wasm::AttemptTimes::default(),
-        &mut outgoing,
-    );
+    calls.identify(MethodKind::Plain, None, &mut outgoing);
     assert_eq!(id(&outgoing), "nested 54343c9a23e7763159175c1d558d703a");
-    calls.identify(
-        MethodKind::Task,
-        oprc_wasm::AttemptTimes::default(),
-        &mut outgoing,
-    );
+    calls.identify(MethodKind::Task, None, &mut outgoing);
     assert_eq!(id(&outgoing), "nested a4de3cf0944ee990d50b1794723b8dc5");
 
     assert_eq!(

@@ -32,7 +32,7 @@ use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
 use crate::problems::{checked, final_failure, is_unfinished};
 use crate::turn::idempotency::has_lasting_key;
-use crate::turn::request::{Delivery, MethodCall, TurnSource};
+use crate::turn::request::{MethodCall, TurnSource};
 use crate::workers::{Dispatcher, run_on_worker};
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
@@ -344,7 +344,7 @@ pub(crate) async fn run_function(
     let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
     let live = access.external.record_if_live(call.invoke);
     access.external.claim = claim.cloned();
-    access.external.begun_ms = call.source.delivery().and_then(Delivery::begun_ms);
+    access.external.record_clock(call.source.begun_ms());
     let mut context = call_context(class, call);
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
         && is_trusted_sender(&guests.objects, class, &call.invoke.sending_class);

@@ -33,7 +33,7 @@ use crate::mailbox::MailboxTicket;
 /// and a client whose clock is somewhat behind.
 const TEMPORARY_KEY_MARGIN_MS: u64 = 60_000;
 
-/// Ends the id of a task's call whose arguments contain timestamps, which differ between attempts.
+/// Ends the id of a task's call whose arguments contain the run's readings of the clock.
 /// The id already depends on the rest of the arguments, so the fingerprint leaves them out. Such
 /// ids need `Feature::TimelessRequestKeys`.
 pub(crate) const TIMELESS_ID_SUFFIX: &str = "-timeless";

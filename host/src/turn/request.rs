@@ -128,14 +128,6 @@ pub(crate) struct Delivery {
     pub(crate) is_dropped_by_erasure: bool,
 }
 
-impl Delivery {
-    /// When the work was created, if all its attempts have the same time. Each attempt of a step
-    /// is a new message.
-    pub(crate) fn begun_ms(self) -> Option<u64> {
-        (!self.is_step).then_some(self.sent_ms)
-    }
-}
-
 impl MethodCall<'_> {
     /// See [`ClientCall::yield_to_other_calls`]. The call of a guest or of the host does not pause.
     pub(crate) async fn yield_to_other_calls(&self) {
@@ -465,6 +457,13 @@ impl TurnSource {
         let messages = receiver.location.partition.messages();
         let erased_ms = messages.erased_at_ms(receiver.location.class, receiver.object.as_str())?;
         Ok(erased_ms.is_some_and(|erased_ms| delivery.sent_ms <= erased_ms))
+    }
+
+    /// When the delivered message was created, if all attempts have the same time. Each attempt of
+    /// a step is a new message.
+    pub(crate) fn begun_ms(self) -> Option<u64> {
+        let delivery = self.delivery().filter(|it| !it.is_step)?;
+        Some(delivery.sent_ms)
     }
 
     /// Whether the call delivers a message whose sender gets a reply.

@@ -41,10 +41,10 @@ pub mod value;
 pub use admission::{ClientCall, ClientGuard};
 pub use assets::{Asset, AssetFile, Assets, with_assets, without_assets};
 pub use call::{
-    AttemptTimes, Authorization, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision,
-    EffectPermission, GuestMessage, InstanceLease, InstanceReuse, KeyBasis, ObjectAccess,
-    ObjectRead, OutgoingContext, OutputGateCheck, PageRange, Purpose, ReplyTo, RequestEffect,
-    TaskContext, Wait, WorkflowSteps, call_deadline,
+    Authorization, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,
+    GuestMessage, InstanceLease, InstanceReuse, KeyBasis, ObjectAccess, ObjectRead,
+    OutgoingContext, OutputGateCheck, PageRange, Purpose, ReplyTo, RequestEffect, TaskContext,
+    Wait, WorkflowSteps, call_deadline,
 };
 pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,

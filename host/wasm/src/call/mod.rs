@@ -4,7 +4,6 @@ mod context;
 mod jobs;
 mod messages;
 mod object_access;
-mod timestamps;
 
 pub use context::{Authorization, CallContext, ClassRevision, call_deadline};
 pub(crate) use jobs::TurnOver;
@@ -15,4 +14,3 @@ pub use object_access::{
     BucketWrite, CallOutcome, EffectPermission, InstanceLease, InstanceReuse, KeyBasis,
     ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, PageRange, RequestEffect,
 };
-pub use timestamps::AttemptTimes;

@@ -18,8 +18,7 @@ use tokio::time::Instant;
 use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
-use super::timestamps::AttemptTimes;
-use crate::journal::{Answer, ClockUse, EffectList, Journal};
+use crate::journal::{Answer, ClockReadings, ClockUse, EffectList, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other
 /// objects, messages and HTTP.
@@ -177,10 +176,14 @@ pub trait ObjectAccess: Any + Send {
             effects: Arc::default(),
             key_basis: KeyBasis::Position,
             key_salt: Bytes::new(),
-            times: AttemptTimes::default(),
             may_be_replayed: false,
             gate: Box::new(|_, _| no_access()),
         }
+    }
+
+    /// Where the run notes the times that it reads, if its idempotency keys leave these times out.
+    fn clock_readings(&self) -> Option<&ClockReadings> {
+        None
     }
 
     /// Where the run of a live method notes its readings of the clock.
@@ -333,8 +336,6 @@ pub struct OutgoingContext {
     /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id.
     /// Can be empty.
     pub key_salt: Bytes,
-    /// The timestamps on which keys by [content](KeyBasis::Content) do not depend.
-    pub times: AttemptTimes,
     /// An earlier run may have sent this run's requests, with the same keys.
     pub may_be_replayed: bool,
     /// Every request passes this before it leaves.

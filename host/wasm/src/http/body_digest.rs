@@ -1,9 +1,11 @@
 //! The digest of a request's body, without the parts that differ between attempts only by chance:
-//! the boundary of a multipart body (RFC 2046), UUIDs that the run has generated, and timestamps.
+//! the boundary of a multipart body (RFC 2046), UUIDs that the run has generated, and its readings
+//! of the clock.
 //!
 //! Giving all attempts the same random numbers would also make these bodies equal. But attempts can
 //! take different paths, and would then use one nonce or id for different things.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
@@ -13,7 +15,7 @@ use regex::bytes::Regex;
 use sha2::{Digest as _, Sha256};
 use uuid::{Builder, Uuid};
 
-use crate::call::AttemptTimes;
+use crate::journal::ClockReadings;
 
 /// The UUIDs that are remembered of one run.
 const GENERATED_UUIDS_MAX: usize = 10_000;
@@ -57,16 +59,24 @@ pub(super) fn multipart_delimiter(headers: &HeaderMap) -> Option<String> {
         .then(|| format!("--{boundary}"))
 }
 
+/// Masks the readings of the clock in a part of a request.
+pub(super) fn without_readings<'t>(
+    text: &'t [u8],
+    readings: Option<&ClockReadings>,
+) -> Cow<'t, [u8]> {
+    readings.map_or(Cow::Borrowed(text), |readings| readings.mask(text))
+}
+
 /// Hashes the pieces between the delimiters and the generated UUIDs, each with its length.
 pub(super) fn body_digest(
     body: &[u8],
     delimiter: Option<&str>,
     uuids: &GeneratedUuids,
-    times: AttemptTimes,
+    readings: Option<&ClockReadings>,
 ) -> [u8; 32] {
     let mut hash = Sha256::new();
     let mut add_piece = |piece: &[u8]| {
-        let piece = times.mask(piece);
+        let piece = without_readings(piece, readings);
         hash.update((piece.len() as u64).to_le_bytes());
         hash.update(piece);
     };
@@ -105,7 +115,7 @@ mod tests {
                 body.as_bytes(),
                 delimiter.as_deref(),
                 &GeneratedUuids::default(),
-                AttemptTimes::default(),
+                None,
             )
         };
         let first = digest("boundary=a1", "a1", "ann");
@@ -121,7 +131,7 @@ mod tests {
         let digest = |random: u8, name: &str| {
             let uuid = Builder::from_random_bytes([random; 16]).into_uuid();
             let body = format!("id={uuid}&name={name}&again={:X}", uuid.simple());
-            body_digest(body.as_bytes(), None, &uuids, AttemptTimes::default())
+            body_digest(body.as_bytes(), None, &uuids, None)
         };
         assert_eq!(digest(1, "ann"), digest(0xab, "ann"));
         assert_ne!(digest(1, "ann"), digest(0xab, "bob"));
@@ -133,7 +143,7 @@ mod tests {
         let uuids = GeneratedUuids::default();
         uuids.add([1; 16]);
         let body = b"--b id=01010101-0101-4101-8101-010101010101;--b--";
-        let digest = body_digest(body, Some("--b"), &uuids, AttemptTimes::default());
+        let digest = body_digest(body, Some("--b"), &uuids, None);
         assert_eq!(
             format!("{:x}", bytes::Bytes::copy_from_slice(&digest)),
             "f2c603e89ecd131924de482763ab80e1f3ffc07433770fb62d2a862e2ed0e457"

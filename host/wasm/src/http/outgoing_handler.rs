@@ -38,7 +38,7 @@ use crate::call::{
     CallContext, EffectPermission, KeyBasis, ObjectAccess, OutgoingContext, RequestEffect,
 };
 use crate::error::busy;
-use crate::journal::{EffectList, Journal, NextRequest, PendingEffect};
+use crate::journal::{ClockReadings, EffectList, Journal, NextRequest, PendingEffect};
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -68,6 +68,7 @@ pub(crate) struct OutgoingRequests {
     /// The problem of the first request that is forbidden or can get no key. It ends the turn.
     misuse: Arc<OnceLock<Problem>>,
     uuids: GeneratedUuids,
+    readings: Option<ClockReadings>,
     /// Created at the first use, because that hashes the arguments of the call.
     keys: Option<RequestKeys>,
     pub(crate) open: OpenRequests,
@@ -102,6 +103,7 @@ impl OutgoingRequests {
             permits: Arc::new(Semaphore::new(HTTP_REQUESTS_PER_TURN_MAX)),
             misuse: Arc::default(),
             uuids,
+            readings: access.clock_readings().cloned(),
             keys: None,
             open: OpenRequests::default(),
         }
@@ -313,7 +315,7 @@ impl OutgoingRequests {
             let salt = &self.context.key_salt;
             let memory = self.client.buffer_memory();
             RequestKeys::new(&self.call, &self.object, salt, self.uuids.clone(), memory)
-                .without(self.context.times)
+                .without(self.readings.clone())
         })
     }
 }

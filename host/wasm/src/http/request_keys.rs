@@ -25,12 +25,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::body_digest::{GeneratedUuids, body_digest, multipart_delimiter};
+use super::body_digest::{GeneratedUuids, body_digest, multipart_delimiter, without_readings};
 use super::exchange::REQUEST_TOO_LARGE;
-use crate::call::AttemptTimes;
 use crate::call::CallContext;
 use crate::error::{busy, internal};
-use crate::journal::hash_parts;
+use crate::journal::{ClockReadings, hash_parts};
 use crate::limits::{ClassPool, Reservation};
 
 /// A buffered body may pause for half the time of its run, within these bounds. After that, the
@@ -48,7 +47,7 @@ pub(super) struct RequestKeys {
     /// The part that all keys have in common.
     call_hash: Sha256,
     uuids: GeneratedUuids,
-    times: AttemptTimes,
+    readings: Option<ClockReadings>,
     pause_max: Duration,
     /// The host's memory for buffered requests, in bytes.
     memory: ClassPool,
@@ -89,7 +88,7 @@ impl RequestKeys {
                 salt,
             ]),
             uuids,
-            times: AttemptTimes::default(),
+            readings: None,
             pause_max: Duration::from_millis(call.limits.wall_ms / 2).clamp(PAUSE_MIN, PAUSE_MAX),
             counts: HashMap::new(),
             counts_memory: memory.reservation(&call.class),
@@ -98,9 +97,9 @@ impl RequestKeys {
         }
     }
 
-    /// Leaves these times out of the content of requests.
-    pub(super) fn without(self, times: AttemptTimes) -> Self {
-        Self { times, ..self }
+    /// Leaves these readings of the clock out of the content of requests.
+    pub(super) fn without(self, readings: Option<ClockReadings>) -> Self {
+        Self { readings, ..self }
     }
 
     /// Returns the key of the run's request `number`.
@@ -120,7 +119,7 @@ impl RequestKeys {
         if self.counts_memory.grow(COUNT_BYTES).is_err() {
             return std::future::ready(Err(no_memory())).boxed();
         }
-        let url = self.times.mask(url.as_bytes());
+        let url = without_readings(url.as_bytes(), self.readings.as_ref());
         let target = hash_parts(&[request.method().as_str().as_bytes(), &url]);
         let target: [u8; 32] = target.finalize().into();
         let hash = self.call_hash.clone().chain_update(target);
@@ -128,7 +127,7 @@ impl RequestKeys {
         let earlier = OptionFuture::from(self.counts.insert(target, next));
 
         let delimiter = multipart_delimiter(request.headers());
-        let (uuids, times) = (self.uuids.clone(), self.times);
+        let (uuids, readings) = (self.uuids.clone(), self.readings.clone());
         let memory = self.memory.reservation(self.counts_memory.class());
         let read = Buffer::read(mem::take(request.body_mut()), memory, self.pause_max);
         let (finish, finished) = oneshot::channel();
@@ -139,7 +138,12 @@ impl RequestKeys {
             let mut counts = earlier.await.and_then(Result::ok).unwrap_or_default();
             let buffered = read.map(|(buffer, end)| BufferedRequest {
                 key: end.map(|()| {
-                    let digest = body_digest(&buffer.data, delimiter.as_deref(), &uuids, times);
+                    let digest = body_digest(
+                        &buffer.data,
+                        delimiter.as_deref(),
+                        &uuids,
+                        readings.as_ref(),
+                    );
                     let count = counts.entry(digest).or_default();
                     *count += 1;
                     numbered_key(hash.chain_update(digest), *count)

@@ -441,14 +441,15 @@ fn wasi_ctx(
         .allow_tcp(false)
         .allow_udp(false)
         .allow_ip_name_lookup(false);
+    let readings = access.clock_readings().cloned();
     if let Some(workflow) = workflow {
         workflow.install(&mut wasi);
     } else if let Some(journal) = access.journal() {
         seed_random_numbers(&mut wasi, journal.seed());
-        wasi.wall_clock(WallClock(journal.clone()))
+        wasi.wall_clock(WallClock(journal.clone(), readings))
             .monotonic_clock(MonotonicClock::new(journal));
     } else {
-        wasi.wall_clock(UnrecordedClock(access.clock_use().cloned()));
+        wasi.wall_clock(UnrecordedClock(access.clock_use().cloned(), readings));
     }
     wasi.build()
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use oprc_types::clock;
 use wasmtime_wasi::{HostMonotonicClock, HostWallClock};
 
+use super::clock_readings::ClockReadings;
 use super::clock_use::ClockUse;
 use super::turn_journal::{Clock, Journal};
 
@@ -13,10 +14,10 @@ use super::turn_journal::{Clock, Journal};
 const RESOLUTION_NS: u64 = 1;
 
 /// The system's time.
-pub(crate) struct WallClock(pub Arc<Journal>);
+pub(crate) struct WallClock(pub Arc<Journal>, pub Option<ClockReadings>);
 
 /// The same for a run without a journal. That of a live method notes each reading.
-pub(crate) struct UnrecordedClock(pub Option<ClockUse>);
+pub(crate) struct UnrecordedClock(pub Option<ClockUse>, pub Option<ClockReadings>);
 
 /// Time since the turn began.
 pub(crate) struct MonotonicClock {
@@ -44,7 +45,9 @@ impl HostWallClock for WallClock {
 
     fn now(&self) -> Duration {
         let now = || system_time().as_nanos() as u64;
-        Duration::from_nanos(self.0.read_clock(Clock::Wall, now))
+        let time = Duration::from_nanos(self.0.read_clock(Clock::Wall, now));
+        self.1.as_ref().inspect(|readings| readings.add(time));
+        time
     }
 }
 
@@ -55,7 +58,9 @@ impl HostWallClock for UnrecordedClock {
 
     fn now(&self) -> Duration {
         self.0.as_ref().inspect(|clock| clock.note());
-        system_time()
+        let time = system_time();
+        self.1.as_ref().inspect(|readings| readings.add(time));
+        time
     }
 }
 

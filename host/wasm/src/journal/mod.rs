@@ -6,6 +6,7 @@
 //! others, HTTP responses, and the order in which these became ready. The replays of a workflow
 //! need less: a [`WorkflowEnvironment`].
 
+mod clock_readings;
 mod clock_use;
 mod clocks;
 mod effect_list;
@@ -20,6 +21,7 @@ mod response_record;
 mod turn_journal;
 mod workflow_environment;
 
+pub use self::clock_readings::ClockReadings;
 pub use self::clock_use::ClockUse;
 pub(crate) use self::clocks::{MonotonicClock, UnrecordedClock, WallClock};
 pub use self::effect_list::{EffectList, PendingEffect, without_secrets};

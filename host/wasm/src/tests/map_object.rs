@@ -140,7 +140,6 @@ impl ObjectAccess for MapObject {
             effects: Arc::default(),
             key_basis: KeyBasis::Position,
             key_salt: Bytes::new(),
-            times: crate::AttemptTimes::default(),
             may_be_replayed: false,
             gate,
         }

@@ -456,7 +456,7 @@ impl TurnSource {
         };
         let messages = receiver.location.partition.messages();
         let erased_ms = messages.erased_at_ms(receiver.location.class, receiver.object.as_str())?;
-        Ok(erased_ms.is_some_and(|erased_ms| delivery.sent_ms <= erased_ms))
+        Ok(erased_ms.is_some_and(|erased_ms| delivery.sent_ms < erased_ms))
     }
 
     /// When the delivered message was created, if all attempts have the same time. Each attempt of

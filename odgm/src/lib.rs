@@ -78,11 +78,11 @@ pub use records::{
     Connection, DELETION_TIMER, DUE_FIELDS_TIMER, DeadLetterAction, DeadLetterKey,
     DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult, Erasure, Head, IdleTime,
     InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent, LockChange,
-    LockTotals, Message, MessageEffects, MessageKind, NewInputs, ObjectLock, OutgoingMessage,
-    PendingInvocation, PlannedOutcome, PrepareRows, Progress, ReadyKey, Rejection, ReleasedCall,
-    ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd,
-    StepFailure, StepStart, StoredOutcome, StoredResult, TimerTotals, TriedUpgrade, WorkflowEnd,
-    field_timer, shortened_problem, step_task_key,
+    LockTotals, Message, MessageClient, MessageEffects, MessageKind, NewInputs, ObjectLock,
+    OutgoingMessage, PendingInvocation, PlannedOutcome, PrepareRows, Progress, ReadyKey, Rejection,
+    ReleasedCall, ReplaceTurn, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage,
+    StepEnd, StepFailure, StepStart, StoredOutcome, StoredResult, TimerTotals, TriedUpgrade,
+    WorkflowEnd, field_timer, shortened_problem, step_task_key,
 };
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;

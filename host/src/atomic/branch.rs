@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use oprc_odgm::{Commit, ObjectWrite, Partition, TimerTotals};
+use oprc_odgm::{Commit, MessageClient, ObjectWrite, Partition, TimerTotals};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, NodeId, ObjectId, PartitionId};
 use oprc_types::limits::{
@@ -28,6 +28,7 @@ use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
 use crate::durable::registry::LockKey;
 use crate::mailbox::MailboxTicket;
+use crate::turn::message_clients::add_client;
 use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -383,6 +384,8 @@ pub(crate) struct LockedObject {
     /// The call that locked the object, without its payload. Operators see it while the object is
     /// prepared.
     pub(crate) call: Box<Invoke>,
+    /// The client that the messages of the calls are sent for.
+    pub(crate) client: Option<MessageClient>,
 }
 
 impl LockedObject {
@@ -414,7 +417,10 @@ impl LockedObject {
         } else {
             let old_values = &mut budget.old_values;
             let builder = WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
-            let write_set = builder.of_changes(self.changes, self.events, old_values)?;
+            let mut write_set = builder.of_changes(self.changes, self.events, old_values)?;
+            if let Some(client) = &self.client {
+                add_client(&mut write_set.messages.sends, client, class, &snapshot);
+            }
             budget.take(&snapshot, &write_set)?;
             write_set
         };

@@ -26,6 +26,7 @@ use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::ObjectChange;
 use crate::components::receiver_checks::{LaterCall, check_once};
 use crate::problems::purged;
+use crate::turn::message_clients::{add_client, client_of};
 use crate::turn::replies;
 use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use crate::turn::retry_policy::{decide_retry, settle};
@@ -101,6 +102,7 @@ impl<'a> WriteSetBuilder<'a> {
     ) -> Result<WriteSet, Problem> {
         let events = Vec::from_iter(event_of(self.class, call, result));
         let mut set = self.of_changes(changes, events, &mut ReadBudget::default())?;
+        self.send_for_client(&mut set, call);
         if let Some(settle) = &mut set.messages.settle
             && self.source.has_reply()
         {
@@ -143,10 +145,12 @@ impl<'a> WriteSetBuilder<'a> {
     /// Those of [`Self::of_changes`].
     pub(crate) fn of_suspended(
         self,
+        call: &MethodCall<'_>,
         changes: BufferedChanges,
         progress: Progress,
     ) -> Result<WriteSet, Problem> {
         let mut set = self.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;
+        self.send_for_client(&mut set, call);
         if let Some(settle) = &mut set.messages.settle {
             settle.set_action(SettleAction::Suspend);
             settle.progress = Some(Box::new(progress));
@@ -256,6 +260,15 @@ impl<'a> WriteSetBuilder<'a> {
         let timer = renewed_timer(self.snapshot, &set.change, has_writing_call)?;
         set.messages.sends.extend(timer);
         Ok(set)
+    }
+
+    /// Adds the client of `call`, if it has one, to the messages that the call has sent.
+    fn send_for_client(self, set: &mut WriteSet, call: &MethodCall<'_>) {
+        if !set.messages.sends.is_empty()
+            && let Some(client) = client_of(call)
+        {
+            add_client(&mut set.messages.sends, &client, self.class, self.snapshot);
+        }
     }
 
     fn check_texts(self, change: &ObjectChange) -> Result<(), Problem> {

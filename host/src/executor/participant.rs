@@ -32,6 +32,7 @@ use crate::mailbox::turn_queue::TransactionRole;
 use crate::mailbox::wait_die::name_busy_object;
 use crate::metrics::CallSource;
 use crate::problems::check_deadline;
+use crate::turn::message_clients::client_of;
 use crate::turn::object_location::{ObjectLocation, check_class};
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
@@ -323,6 +324,7 @@ async fn lock(
             changes,
             events: Vec::new(),
             call: Box::new(call),
+            client: None,
         });
         return Ok(locked);
     }
@@ -362,6 +364,7 @@ async fn run(
     }
     if result.is_ok() && (!reads_only || ended.has_initialized) {
         locked.changes = ended.changes;
+        locked.client = locked.client.take().or_else(|| client_of(&call));
     }
     let result = result.map(|output| reply(class, output));
     (locked, result)

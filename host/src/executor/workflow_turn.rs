@@ -282,7 +282,7 @@ fn plan_commit(
 
     let Some(result) = end.result else {
         return Ok((
-            builder.of_suspended(changes, end.progress)?,
+            builder.of_suspended(call, changes, end.progress)?,
             Ok(CallOutput::NONE),
         ));
     };
@@ -310,7 +310,7 @@ fn plan_failure(builder: WriteSetBuilder<'_>, call: &MethodCall<'_>, problem: Pr
             due_ms: Some(builder.snapshot.now_ms()),
             ..Progress::default()
         };
-        if let Ok(write_set) = builder.of_suspended(BufferedChanges::default(), progress) {
+        if let Ok(write_set) = builder.of_suspended(call, BufferedChanges::default(), progress) {
             return (write_set, Ok(CallOutput::NONE));
         }
     }

@@ -160,7 +160,13 @@ impl CallingRun<'_> {
             return false;
         };
         let settings = &deployed.serving(CallTarget::Object(object)).settings;
-        settings.is_open_to_users(method, false) && !self.call.access.calls_as_class(class, method)
+        // A task works for its owner, like a message of an object to itself.
+        let owner = self.call.task_owner.as_ref();
+        let is_owner = callee.class == self.call.class
+            && owner.is_some_and(|owner| owner.object == object.as_str());
+        !is_owner
+            && settings.is_open_to_users(method, false)
+            && !self.call.access.calls_as_class(class, method)
     }
 
     /// How the callee admits the call. The scope `call` of a client may not cover its class, so

@@ -27,6 +27,7 @@ use crate::guest::runner::run_function;
 use crate::invocations::{InvocationGuard, InvocationKey, RunningInvocations, cancelled};
 use crate::metrics::CallSource;
 use crate::turn::idempotency::IdempotencyKey;
+use crate::turn::message_clients::{admission_of, with_client};
 use crate::turn::replies;
 use crate::turn::request::{
     Expiry, MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver,
@@ -189,6 +190,7 @@ async fn run_message(
         sending_class: message.from_class.clone(),
         class_id: class.class.id,
         is_from_outside,
+        admission: admission_of(message, &class.class.settings) as i32,
         ..call_of(message, invocation)
     };
     let deadline = attempt_deadline(&class.class.settings.limits);
@@ -580,10 +582,12 @@ fn call_of_invocation(message: &Message, invocation: &AsyncInvocation) -> Invoke
         headers: invocation.headers.clone(),
         ..call_of(message, invocation.invocation.clone())
     };
-    // A workflow that has begun runs to its end, whatever its caller may do by then.
-    if message.kind() == MessageKind::ResumedWorkflow {
+    if message.kind() != MessageKind::Plain {
         invoke.client_admission = Some(invocation.admission);
-    } else {
+        invoke.is_for_client = invocation.is_for_client;
+    }
+    // A workflow that has begun runs to its end, whatever its caller may do by then.
+    if message.kind() != MessageKind::ResumedWorkflow {
         invoke.is_from_outside = invocation.is_from_outside;
         invoke.admission = invocation.admission;
     }
@@ -599,7 +603,7 @@ fn call_of(message: &Message, invocation: String) -> Invoke {
         ),
         None => (message.payload.clone(), message.form),
     };
-    Invoke {
+    let invoke = Invoke {
         class: message.class.as_str().into(),
         object: (!message.object.is_empty()).then(|| message.object.as_str().into()),
         method: message.method.as_str().into(),
@@ -608,5 +612,6 @@ fn call_of(message: &Message, invocation: String) -> Invoke {
         invocation: invocation.into(),
         consistency: Consistency::Linearizable as i32,
         ..Invoke::default()
-    }
+    };
+    with_client(invoke, message)
 }

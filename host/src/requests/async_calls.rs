@@ -14,6 +14,7 @@ use oprc_types::catalog::{CATALOG_PARTITION, CallTarget, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
+use oprc_types::version::Feature;
 use oprc_types::wire::{
     Admission, Consistency, EndUser, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke,
     JobKind, Purpose, ReadInvocation, Submit,
@@ -106,7 +107,7 @@ pub(crate) async fn submit(
         return Err(being_deleted(class.as_str(), id));
     }
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
-    let mut message = message(&invoke, &key, location.key.class);
+    let mut message = message(turns, &invoke, &key, location.key.class);
     if object.is_some() && loaded.class.settings.kind_of(method.as_str()) == MethodKind::Workflow {
         message.set_kind(MessageKind::Workflow);
     } else {
@@ -193,7 +194,13 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     Ok(())
 }
 
-fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: ClassId) -> Message {
+fn message(
+    turns: &TurnExecutor,
+    invoke: &Invoke,
+    key: &IdempotencyKey<'_>,
+    class: ClassId,
+) -> Message {
+    let version = turns.locator.catalog().version();
     let invocation = AsyncInvocation {
         class,
         invocation: invoke.invocation.to_string(),
@@ -204,6 +211,8 @@ fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: ClassId) -> Message
         is_from_outside: invoke.is_from_outside,
         claims: invoke.claims.clone(),
         admission: invoke.admission,
+        is_for_client: invoke.admission() != Admission::Trusted
+            && version.has(Feature::NestedAuthorization),
     };
     let object = invoke.object.as_deref().unwrap_or("").to_owned();
     Message {

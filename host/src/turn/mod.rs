@@ -10,6 +10,7 @@
 
 pub(crate) mod idempotency;
 pub(crate) mod lifetime;
+pub(crate) mod message_clients;
 pub(crate) mod object_location;
 pub(crate) mod outcome_shares;
 pub(crate) mod output_gate;

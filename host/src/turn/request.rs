@@ -186,7 +186,7 @@ impl MethodCall<'_> {
     }
 
     /// Whether a client has made this call, which must be an outermost one. The host makes those of
-    /// messages, and that for the end of a connection.
+    /// messages, and that for the end of a connection. See also [`super::message_clients`].
     fn has_client(&self) -> bool {
         let connection = self.invoke.connection();
         let is_close = connection.is_some_and(|call| call.step() == ConnectionStep::Close);

@@ -23,7 +23,7 @@ use oprc_types::limits::{
     WORKFLOW_ATTEMPTS_DEFAULT,
 };
 use oprc_types::wire::{OutcomeKind, TurnEffects};
-use oprc_wasm::is_slow_request;
+use oprc_wasm::{is_refusal, is_slow_request};
 use tokio::time::Instant;
 
 use super::replies;
@@ -206,6 +206,8 @@ pub(crate) fn decide_retry(
         Code::NondeterministicReplay => Some(dead()),
         // each replay of the same code would end the same way
         Code::Invalid | Code::WriteLimit if kind == MessageKind::ResumedWorkflow => Some(dead()),
+        // retries would only hold up the next messages of the sender
+        _ if is_refusal(problem) && kind != MessageKind::ResumedWorkflow => Some(dead()),
         _ if is_slow_request(problem) => Some(dead()),
         _ if !is_step && policy.is_last_attempt(attempts) => Some(dead()),
         _ => Some(retry(SettleAction::Retry, backoff_ms(attempts))),
@@ -219,13 +221,14 @@ pub(crate) fn decide_retry(
 /// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor
 /// leaves dead letters. No failed turn ends a workflow that has begun: a deployment can repair it,
 /// and it may have something to compensate. For the same reason, only the method's own error ends a
-/// step.
+/// step, or a refusal of the client that the step is made for.
 pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
     let is_from_outside = match source {
         _ if source.kind() == Some(MessageKind::ResumedWorkflow) => return false,
         TurnSource::AsyncInvocation {
             is_from_outside, ..
         } => is_from_outside,
+        _ if source.has_reply() && is_refusal(problem) => return true,
         TurnSource::Message { delivery, .. } if delivery.is_step => {
             return problem.kind() == Code::FunctionError;
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use oprc_odgm::{JournalEntry, JournalEvent, RunStart, SentAttempt, StepEnd, StepStart};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
+use oprc_wasm::is_refusal;
 use oprc_wasm::journal::hash_parts;
 use sha2::Digest as _;
 
@@ -68,13 +69,13 @@ pub(super) enum AttemptState {
     Failed(Position),
 }
 
-/// Whether a reply is a result, a method's own error, a timeout or a cancellation. Anything else is
-/// an accident, which another attempt may not have.
+/// Whether a reply is a result, a method's own error, a refusal of the client, a timeout or a
+/// cancellation. Anything else is an accident, which another attempt may not have.
 pub(super) fn is_answer(reply: &Outcome) -> bool {
-    let code = reply.problem.as_deref().map(Problem::kind);
+    let is_final = |problem: &Problem| problem.kind() == Code::FunctionError || is_refusal(problem);
     match reply.kind() {
         OutcomeKind::Returned | OutcomeKind::Cancelled | OutcomeKind::TimedOut => true,
-        OutcomeKind::Failed => code == Some(Code::FunctionError),
+        OutcomeKind::Failed => reply.problem.as_deref().is_some_and(is_final),
         OutcomeKind::Stuck => false,
     }
 }

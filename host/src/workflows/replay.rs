@@ -15,7 +15,7 @@ use oprc_types::id::FieldKey;
 use oprc_types::limits::{MIB_U64, WORKFLOW_BYTES_MAX, WORKFLOW_STEPS_MAX};
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
 use oprc_wasm::journal::{WorkflowEnvironment, hash_parts};
-use oprc_wasm::{CallOutput, GuestMessage, NOTHING_WRITTEN, Wait, WorkflowSteps};
+use oprc_wasm::{CallOutput, GuestMessage, NOTHING_WRITTEN, Wait, WorkflowSteps, is_refusal};
 use sha2::Digest as _;
 
 use super::journal::{AttemptState, Journal};
@@ -716,10 +716,15 @@ impl WorkflowSteps for Replay {
 
         let reason = failure.detail.trim_end_matches(NOTHING_WRITTEN);
         let detail = format!("the step `{name}` failed: {reason}");
-        let problem = match outcome.kind() {
-            OutcomeKind::Cancelled => cancelled(),
+        let refusal = outcome.problem.as_deref().filter(|it| is_refusal(it));
+        let problem = match (outcome.kind(), refusal) {
+            (OutcomeKind::Cancelled, _) => cancelled(),
+            // As after a nested call, the client gets the refusal that the code has not caught.
+            (OutcomeKind::Failed, Some(refusal)) => Problem::new(refusal.kind(), reason.to_owned())
+                .hint(refusal.hint.clone())
+                .public(),
             // The code of a timeout would tell the caller that the workflow may still end.
-            OutcomeKind::TimedOut => Problem::new(
+            (OutcomeKind::TimedOut, _) => Problem::new(
                 Code::Trap,
                 format!(
                     "{}{UNHANDLED_TIMEOUT}",

@@ -46,10 +46,10 @@ pub use self::messaging::{
     AsyncInvocation, ChangeDeadLetters, Connection, DELETION_TIMER, DUE_FIELDS_TIMER,
     DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EndState, EnqueueResult,
     IdleTime, InvocationFailure, JobAddress, JobEnd, JobRecord, JournalEntry, JournalEvent,
-    Message, MessageEffects, MessageKind, OutgoingMessage, PendingInvocation, Progress, ReadyKey,
-    ReleasedCall, ReplyAddress, RunStart, SentAttempt, SettleAction, SettleMessage, StepEnd,
-    StepFailure, StepStart, TimerTotals, WorkflowEnd, field_timer, shortened_problem,
-    step_task_key,
+    Message, MessageClient, MessageEffects, MessageKind, OutgoingMessage, PendingInvocation,
+    Progress, ReadyKey, ReleasedCall, ReplyAddress, RunStart, SentAttempt, SettleAction,
+    SettleMessage, StepEnd, StepFailure, StepStart, TimerTotals, WorkflowEnd, field_timer,
+    shortened_problem, step_task_key,
 };
 pub(crate) use self::object::{
     CollectionSize, DUE_PREFIX, ObjectRecord, SIZE_PREFIX, SMALL_BYTES_MAX, TIME_PREFIX,

@@ -107,6 +107,27 @@ pub struct Message {
     /// The number of the step of `workflow` that a reply or [`MessageKind::CancelChild`] is about.
     #[prost(uint64, tag = "24")]
     pub step: u64,
+    /// Set if the message is sent for a client that `authorize` decides about.
+    /// `Feature::NestedAuthorization`.
+    #[prost(message, optional, boxed, tag = "50")]
+    pub client: Option<Box<MessageClient>>,
+}
+
+/// The client of the call that has sent a message.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct MessageClient {
+    /// See [`oprc_types::wire::Invoke::caller`].
+    #[prost(string, tag = "1")]
+    pub caller: String,
+    /// See [`oprc_types::wire::Invoke::claims`].
+    #[prost(bytes = "bytes", tag = "2")]
+    pub claims: Bytes,
+    /// An [`oprc_types::wire::Admission`].
+    #[prost(int32, tag = "3")]
+    pub admission: i32,
+    /// The sender's `allow.as_class` lists the method, so the receiver does not ask `authorize`.
+    #[prost(bool, tag = "4")]
+    pub is_as_class: bool,
 }
 
 /// What a message asks for.
@@ -290,7 +311,11 @@ impl Message {
             .map_or(0, AsyncInvocation::bytes);
         let outcome = self.outcome.as_ref().map_or(0, prost::Message::encoded_len);
         let connection = self.connection.as_deref().map_or(0, Connection::bytes);
-        let content = self.payload.len() + outcome + connection;
+        let client = self
+            .client
+            .as_deref()
+            .map_or(0, prost::Message::encoded_len);
+        let content = self.payload.len() + outcome + connection + client;
         content + names + async_invocation + self.traceparent.len() + OVERHEAD_BYTES
     }
 }
@@ -325,6 +350,10 @@ pub struct AsyncInvocation {
     /// An [`oprc_types::wire::Admission`].
     #[prost(int32, tag = "10")]
     pub admission: i32,
+    /// The steps and messages of a workflow are sent for the caller: see [`Message::client`].
+    /// `Feature::NestedAuthorization`.
+    #[prost(bool, tag = "20")]
+    pub is_for_client: bool,
 }
 
 impl AsyncInvocation {

@@ -118,6 +118,16 @@ impl Guest for Room {
         Self::post(user.claims);
     }
 
+    fn consult(room: String, method: String) -> String {
+        let other = ObjectRef { id: room, ..own() };
+        workflows::call("ask", &other, &method, b"");
+        let Ok(result) = workflows::next().outcome else {
+            workflows::propagate("ask");
+            unreachable!("the workflow has ended")
+        };
+        String::from_utf8(result).expect("JSON")
+    }
+
     fn request_notes(reply: String) {
         messages::request(&own(), "notes", b"", &reply, "notes");
     }

@@ -28,6 +28,14 @@ pub fn act(word: &str) {
             };
             messages::request(&other, "post", br#"["asked"]"#, "heard", "answer");
         }
+        (verb @ ("tell" | "nudge"), room) => {
+            let other = ObjectRef {
+                id: room.into(),
+                ..own()
+            };
+            let due = Due::Delay(u64::from(verb == "nudge"));
+            messages::send(&other, "post", br#"["told"]"#, &Options { due, key: None });
+        }
         ("flow", _) => messages::request(&own(), "whoami-later", b"", "heard", "flow"),
         ("clear", _) => fields::clear(),
         ("erase", "") => fields::erase(),
@@ -56,6 +64,13 @@ pub fn speak(word: &str) -> Result<(), String> {
         }
         "post" => {
             objects::invoke(&owner, "post", br#"["spoken"]"#).map_err(|_| "refused")?;
+        }
+        "intrude" => {
+            let other = ObjectRef {
+                id: "private".into(),
+                ..owner
+            };
+            objects::invoke(&other, "post", br#"["intruded"]"#).map_err(|_| "refused")?;
         }
         "whisper" => connections::send_text(&Receiver::All, "psst"),
         "flood" => (0..1_200).for_each(|_| events::emit("noise", &[b'x'; 8 * 1024])),

@@ -12,8 +12,8 @@ use oprc_wasm::LoadedComponent;
 /// From this length on, a name can have two typing errors.
 const LONG_NAME_BYTES: usize = 8;
 
-/// Returns the warnings about the classes that the triggers of `part` call. They include the classes
-/// that its component calls, unless an earlier class has the same component.
+/// Returns the warnings about the classes that the triggers of `part` call. They include the
+/// classes that its component calls, unless an earlier class has the same component.
 ///
 /// # Errors
 /// `invalid-component` for a name that seems misspelt, unless the deployment is forced.

@@ -45,7 +45,7 @@ type Findings = Mutex<BTreeMap<String, RejectedMessages>>;
 /// `accepts` failures, they are only warnings.
 ///
 /// # Errors
-/// `conflict` with the methods whose messages would fail; `deadline` if a partition does not answer.
+/// `conflict` with the methods whose messages would fail; `deadline` if a partition is silent.
 pub(super) async fn try_messages(
     host: &DeployContext,
     planned: &[Deployed],

@@ -222,8 +222,8 @@ pub(super) fn object_letters(class: &str, object: &str) -> Vec<u8> {
     OBJECT_LETTERS.text(class).raw(object)
 }
 
-/// The time of the last erasure of an object. A timer can wait for years, so this record stays until
-/// its class is purged. The id of the object can be personal data, so the key has only its digest.
+/// The time of the last erasure of an object. A timer can wait for years, so this record stays
+/// until its class is purged. An id can be personal data, so the key has only its digest.
 pub(super) fn erasure_time(class: ClassId, object: &str) -> Vec<u8> {
     ERASURE_TIME.class(class).raw(&Sha256::digest(object)[..16])
 }

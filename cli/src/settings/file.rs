@@ -190,7 +190,7 @@ mod tests {
             ("[up]\nserver = 'x'", "up.server"),
             ("config = 'other.toml'", "config"),
             ("listen = ['a', 'b']", "one value"),
-            ("listen = 1979-05-27", "a text"),
+            ("listen = 1979-05-27", "a string"),
             ("[up]\nlisten = 'nowhere'", "nowhere"),
             ("[up]\ngroups = 2", "up.groups: it belongs in [tuning]"),
         ] {

@@ -84,10 +84,10 @@ fn released_line_cannot_change() {
 fn released_line_cannot_vanish() {
     for (line, remedy) in [
         ("8 proto odgm::Commit.erasure = 2 bool", "renames.txt"),
-        ("7 setting oprc up --listen = value", "keep accepting it"),
+        ("7 setting oprc up --listen = value", "the changelog"),
         (
             "7 manifest class.index.name = required String",
-            "keep accepting it",
+            "the changelog",
         ),
     ] {
         assert_one(&after_replacing(line, ""), remedy);

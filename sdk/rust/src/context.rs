@@ -21,7 +21,7 @@ pub fn id() -> String {
 }
 
 /// Whether this call came from an authenticated client. False does not mean that it is trusted:
-/// timers and messages have no user.
+/// a timer, for example, has no user.
 pub fn has_user() -> bool {
     host::user().is_some()
 }

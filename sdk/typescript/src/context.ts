@@ -25,8 +25,8 @@ export const context: {
   /** Whether an authenticated client has made this call. False does not mean that it is trusted. */
   readonly hasUser: boolean;
   /**
-   * That client, with its id and claims. Throws if there is none, as in timers,
-   * messages and tasks. A unit test sets it with `vi.spyOn(context, "user", "get")`.
+   * That client, with its id and claims. Throws if there is none, as in timers
+   * and triggers. A unit test sets it with `vi.spyOn(context, "user", "get")`.
    */
   readonly user: User;
   /** The class that made this call, if a class did. */

@@ -244,7 +244,7 @@ fn apply_entry(
         commits: commits.to_vec(),
         now_ms,
     };
-    let mut messages = MessageTransaction::new(state, state.space().partition(), index, 0);
+    let mut messages = MessageTransaction::new(state, state.space().partition(), index, now_ms);
     let (writes, replies) = apply_batch(state, &mut messages, &entry, 1, index).unwrap();
     let mut batch = WriteBatch::default();
     put_writes(state, &mut batch, &writes).unwrap();

@@ -34,4 +34,9 @@ def is_change_of(old: object, value: object) -> bool:
     """
     if value is None or isinstance(value, (bool, str, bytes)):
         return False
-    return value is old or isinstance(value, (int, float, Number))
+    return value is old or (is_number(old) and is_number(value))
+
+
+def is_number(value: object) -> bool:
+    """Returns whether a value can be a counter."""
+    return isinstance(value, (int, float, Number)) and not isinstance(value, bool)

@@ -10,7 +10,7 @@ from typing import Any, Generic, NamedTuple, TypeVar, cast
 from . import defaults, json_text
 from .codec import Codec, all_are
 from .errors import ValueMismatch
-from .expiry import is_change_of, remove_old_expiry
+from .expiry import is_change_of, is_number, remove_old_expiry
 from .host import Fields
 from .values import ANY
 
@@ -141,6 +141,10 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         self._codec: Codec = ANY
         # Until an entry is read, the host itself takes each write for a replacement.
         self._is_read = False
+        # The keys whose numbers were looked up. Writing another number keeps their expiry.
+        self._read_numbers: set[str] = set()
+        # A loop has yielded numbers. Their keys are not kept, so that a long loop needs no memory.
+        self._has_yielded_numbers = False
 
     def __getitem__(self, key: str) -> V:
         self._is_read = True
@@ -157,6 +161,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         value: V
         value, text = read_field(self._fields, self._field(key), self._codec, text)
         self._keep(key, value, text)
+        if is_number(value):
+            self._read_numbers.add(key)
         return value
 
     def __setitem__(self, key: str, value: V) -> None:
@@ -166,7 +172,9 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         old = entry.value if entry else self._paged.get(key)
         self._store(key, value)
         # An upgrade, whose map has no prefix, converts values and does not replace them.
-        if self._is_read and self._fields and self._prefix and not is_change_of(old, value):
+        if not (self._is_read and self._fields and self._prefix) or is_change_of(old, value):
+            return
+        if not (is_number(value) and (self._has_yielded_numbers or key in self._read_numbers)):
             remove_old_expiry(self._field(key))
 
     def _store(self, key: str, value: V) -> None:
@@ -281,6 +289,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             are_mutable = values is not None and not all_are(_IMMUTABLE, values)
             if values and are_mutable:
                 self._pages.append((page, values))
+            if values and not self._has_yielded_numbers:
+                self._has_yielded_numbers = not {int, float}.isdisjoint(map(type, values))
             changes = self._changes
             for index, key in enumerate(page.keys):
                 is_new = key not in self._paged and key not in self._known

@@ -11,6 +11,7 @@ from uuid import UUID, uuid4
 
 from oprc_sdk import FieldList, FieldMap, remote
 from oprc_sdk.state import ObjectState, StateModel, running_on
+from oprc_sdk.values import ANY
 
 from .memory_fields import MemoryFields
 
@@ -64,6 +65,22 @@ class StateTest(unittest.TestCase):
         self.call(lambda cart: cart.lines.append(Line(6, "ä")))
         self.assertEqual(self.fields.written, ["lines"])
         self.assertEqual(self.fields.texts()["lines"], '[{"unit_price":6,"note":"ä"}]')
+
+    def test_number_keeps_its_expiry_only_if_the_method_has_read_the_old_number(self) -> None:
+        def ends_expiry(key: str, read: Callable[[FieldMap[Any]], object]) -> bool:
+            self.fields.set("seats/a", b"1")
+            self.fields.set("seats/b", b'"ann"')
+            seats: FieldMap[Any] = FieldMap()
+            seats._attach(self.fields, "seats/", ANY)
+            read(seats)
+            with patch("oprc_sdk.field_map.remove_old_expiry") as remove:
+                seats[key] = 7
+            return remove.called
+
+        self.assertTrue(ends_expiry("a", lambda seats: "a" in seats))
+        self.assertTrue(ends_expiry("b", lambda seats: seats["b"]))
+        self.assertFalse(ends_expiry("a", lambda seats: seats["a"]))
+        self.assertFalse(ends_expiry("a", lambda seats: list(seats.items())))
 
     def test_only_the_fields_that_a_method_uses_are_read(self) -> None:
         self.change(lines=[Line(1)])

@@ -28,5 +28,9 @@ export function removeOldExpiry(field: string): void {
  */
 export function isChangeOf(old: unknown, value: unknown): boolean {
   if (typeof value === "object") return value !== null && value === old;
+  return isNumber(old) && isNumber(value);
+}
+
+export function isNumber(value: unknown): boolean {
   return typeof value === "number" || typeof value === "bigint";
 }

@@ -1,5 +1,5 @@
 import { ValueError } from "./errors.js";
-import { isChangeOf, removeOldExpiry } from "./expiry.js";
+import { isChangeOf, isNumber, removeOldExpiry } from "./expiry.js";
 import { loadedFrom, textOf } from "./field_text.js";
 import type { FieldStore, Option } from "./imports.js";
 import type { Json } from "./json.js";
@@ -81,6 +81,10 @@ export class FieldMap<V> implements Iterable<[string, V]> {
   #earlierType: FieldCodec | undefined;
   /** Until an entry is read, the host itself takes each `set` for a replacement. */
   #isRead = false;
+  /** The keys for which `get` has returned a number. Setting another number keeps their expiry. */
+  #readNumbers: Set<string> | undefined;
+  /** A loop has yielded numbers. Their keys are not kept, so that a long loop needs no memory. */
+  #hasYieldedNumbers = false;
 
   /**
    * Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now
@@ -217,6 +221,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     const keepsExpiry =
       !this.#isRead ||
       !this.#place?.prefix ||
+      (isNumber(value) && (this.#hasYieldedNumbers || this.#readNumbers?.has(key))) ||
       isChangeOf((this.#known.get(key) as { value?: V } | undefined)?.value, value);
     this.#store(key, value);
     if (!keepsExpiry) removeOldExpiry(this.#field(key));
@@ -303,6 +308,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     const type = this.#place?.type ?? this.#earlierType!;
     const entry = loadedFrom(this.#field(key), type, text) as Loaded<V>;
     this.#keep(key, this.#place ? entry : { value: entry.value, text });
+    if (isNumber(entry.value)) (this.#readNumbers ??= new Set()).add(key);
     return entry.value;
   }
 
@@ -341,7 +347,7 @@ export class FieldMap<V> implements Iterable<[string, V]> {
           if (typeof value === "object" && value !== null) {
             known.set(key, read[index]);
             this.#recent.add(key);
-          }
+          } else this.#hasYieldedNumbers ||= isNumber(value);
           yield part === "value" ? value : [key, value];
         } else {
           const value = this.get(key);

@@ -107,6 +107,25 @@ test("an assignment ends the expiry of the old value, and a change inside it doe
   assert.deepEqual(fields.timed, ["stock/apple", "owner"]);
 });
 
+test("a number keeps its expiry only if the method has read the old number", () => {
+  const counted = Object.assign(fields, { writes: 0 });
+  const endedBy = (code: (map: FieldMap<number | string>) => unknown) => {
+    fields.setText("seats/a", "1");
+    fields.setText("seats/b", '"ann"');
+    fields.timed.length = 0;
+    const map = new FieldMap<number | string>();
+    const type = new StateModel(Cart, { properties: {} }).typeOf("seats/*");
+    FieldMap.attach(map, counted, "seats/", type);
+    code(map);
+    return fields.timed;
+  };
+  call(() => {});
+  assert.deepEqual(endedBy((map) => map.has("a") && map.set("a", 7)), ["seats/a"]);
+  assert.deepEqual(endedBy((map) => map.get("b") && map.set("b", 7)), ["seats/b"]);
+  assert.deepEqual(endedBy((map) => map.set("a", Number(map.get("a")) + 1)), []);
+  assert.deepEqual(endedBy((map) => map.set("a", Number([...map.values()][0]) + 1)), []);
+});
+
 test("only the fields that a method uses are read", () => {
   call((cart) => (cart.owner = "ann"));
   fields.read.length = 0;

@@ -36,7 +36,8 @@ class Show:
         if self.seats.get(seat) == "ann":
             self.seats[seat] = "ann"
         self.code = "sold"
-        self.visits[seat] = 7
+        if seat in self.visits:
+            self.visits[seat] = 7
         self.groups[seat] = ["ann"]
 
     def reset(self, seat: str) -> None:

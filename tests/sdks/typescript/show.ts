@@ -32,7 +32,7 @@ export default class Show {
   sell(seat: string): void {
     if (this.seats.get(seat) === "ann") this.seats.set(seat, "ann");
     this.code = "sold";
-    this.visits.set(seat, 7);
+    if (this.visits.has(seat)) this.visits.set(seat, 7);
     this.groups.set(seat, ["ann"]);
   }
 

@@ -83,19 +83,39 @@ fn existing_objects_follow_a_raised_lowered_added_or_removed_lifetime() {
             redeploy(object, &lifetime(24)).await;
         }
         redeploy(&removed, "").await;
-        expires_in(&lowered, 25).await;
+        expires_in(&lowered, 35).await;
 
         server.restart_ahead(Duration::from_hours(26)).await;
-        is_deleted(&lowered).await;
+        expires_in(&lowered, 35).await;
         expires_in(&raised, 49).await;
         expires_in(&added, 35).await;
         expires_in(&interrupted, 35).await;
 
         server.restart_ahead(Duration::from_hours(50)).await;
-        for object in [&raised, &added, &interrupted] {
+        for object in [&raised, &lowered, &added, &interrupted] {
             is_deleted(object).await;
         }
         removed.get().await.expect(200);
+    });
+}
+
+#[test]
+fn object_that_is_idle_for_longer_than_a_lowered_lifetime_gets_that_lifetime_once() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let lowered = new_object(&server, &lifetime(720)).await;
+        let rolled_back = new_object(&server, &lifetime(24)).await;
+        redeploy(&rolled_back, &lifetime(720)).await;
+
+        server.restart_ahead(Duration::from_hours(100)).await;
+        expires_in(&rolled_back, 721).await;
+        redeploy(&lowered, &lifetime(24)).await;
+        let rollback = ["class", "rollback", rolled_back.class.name.as_str()];
+        assert_eq!(server.cli(&rollback).await.code, 0);
+        for object in [&lowered, &rolled_back] {
+            expires_in(object, 125).await;
+        }
     });
 }
 

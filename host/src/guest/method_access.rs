@@ -327,6 +327,8 @@ impl ObjectAccess for MethodAccess {
         self.check_writable("clear-collection", name)?;
         let keys = KeyRange::of_collection(name);
         let is_stored = !self.snapshot.live_fields(&keys, 1)?.0.is_empty();
+        self.expiry
+            .before_clear(&self.snapshot, &mut self.changes, name)?;
 
         let fields = self.tentative.as_deref_mut();
         let fields = fields.unwrap_or(&mut self.changes.fields);

@@ -4,20 +4,25 @@
 //! deletes the old key. The last two come in either order, so whichever is first waits here for the
 //! other. If several waiting fields have an equal value, the match is the one with the same key
 //! within its collection, and then the earliest.
+//!
+//! Unrelated fields often share a trivial value such as 0, and a wrong match would delete a field
+//! that must stay. So a trivial value only matches between entries with the same key.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use oprc_types::id::FieldKey;
-use oprc_types::key_range::COLLECTION_SEPARATOR;
+use oprc_types::key_range::{COLLECTION_SEPARATOR, collection_of};
+use serde_json::Value;
 
 /// A waiting step, in the order in which it is searched.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Step {
+pub(super) struct Step {
     value_hash: u64,
     /// The key within the collection; empty if the field is in none.
     entry: String,
     number: u64,
+    is_trivial: bool,
 }
 
 /// The steps of an upgrade hook so far. Times are in milliseconds since the Unix epoch.
@@ -26,6 +31,8 @@ pub(super) struct Renames {
     hasher: RandomState,
     steps: u64,
     read_hashes: HashSet<u64>,
+    /// The entries that were read, by their collections and whole keys.
+    read_entries: HashMap<String, BTreeMap<String, Step>>,
     /// The deletions of fields that were read, with their times.
     deleted: BTreeMap<Step, Option<u64>>,
     deleted_keys: HashMap<FieldKey, Step>,
@@ -35,13 +42,18 @@ pub(super) struct Renames {
 
 impl Renames {
     /// Notes that the hook has read a value.
-    pub(super) fn read(&mut self, value: &[u8]) {
-        self.read_hashes.insert(self.hash(value));
+    pub(super) fn read(&mut self, key: &str, value: &[u8]) {
+        let step = self.step(key, value);
+        self.read_hashes.insert(step.value_hash);
+        if let Some(name) = collection_of(key) {
+            let entries = self.read_entries.entry(name.to_owned()).or_default();
+            entries.insert(key.to_owned(), step);
+        }
     }
 
     /// Notes a write that is no change of the field's own value. Returns the time that it gets.
     pub(super) fn set(&mut self, key: &FieldKey, value: &[u8]) -> Option<u64> {
-        let step = self.step(key, value);
+        let step = self.step(key.as_str(), value);
         // A hook that takes a value and puts another one under the same key has converted it.
         let own = self.deleted_keys.remove(key);
         let renamed = take_match(&mut self.deleted, &step);
@@ -63,7 +75,27 @@ impl Renames {
         value: &[u8],
         at_ms: Option<u64>,
     ) -> Option<FieldKey> {
-        let step = self.step(key, value);
+        let step = self.step(key.as_str(), value);
+        self.delete_read(key, step, at_ms)
+    }
+
+    /// Returns the entries that the hook has read in a collection that it now clears, for
+    /// [`Self::delete_read`]. Entries that were copied under their own keys come first, so that no
+    /// other entry with an equal value is matched with their copies.
+    pub(super) fn take_read_entries(&mut self, name: &str) -> Vec<(String, Step)> {
+        let entries = self.read_entries.remove(name).unwrap_or_default();
+        let mut entries: Vec<_> = entries.into_iter().collect();
+        entries.sort_by_cached_key(|(_, step)| with_same_entry(&self.written, step).is_none());
+        entries
+    }
+
+    /// Like [`Self::delete`], for the value that the hook has read in `step`.
+    pub(super) fn delete_read(
+        &mut self,
+        key: &FieldKey,
+        step: Step,
+        at_ms: Option<u64>,
+    ) -> Option<FieldKey> {
         let new_key = take_match(&mut self.written, &step).filter(|new_key| new_key != key);
         if new_key.is_none() {
             self.deleted_keys.insert(key.clone(), step.clone());
@@ -72,39 +104,61 @@ impl Renames {
         new_key
     }
 
-    fn step(&mut self, key: &FieldKey, value: &[u8]) -> Step {
-        let parts = key.as_str().split_once(COLLECTION_SEPARATOR);
+    fn step(&mut self, key: &str, value: &[u8]) -> Step {
+        // An SDK parses a value and spells it again, so JSON counts regardless of its white space.
+        let (value_hash, is_trivial) = match serde_json::from_slice::<Value>(value) {
+            Ok(json) => (self.hasher.hash_one(json.to_string()), is_trivial(&json)),
+            Err(_) => (
+                self.hasher.hash_one(value),
+                value.iter().all(|byte| *byte <= 1),
+            ),
+        };
+        let parts = key.split_once(COLLECTION_SEPARATOR);
         self.steps += 1;
         Step {
-            value_hash: self.hash(value),
+            value_hash,
             entry: parts.map_or("", |(_, entry)| entry).to_owned(),
             number: self.steps,
+            is_trivial,
         }
     }
+}
 
-    /// An SDK parses a value and spells it again, so JSON counts regardless of its white space.
-    fn hash(&self, value: &[u8]) -> u64 {
-        match serde_json::from_slice::<serde_json::Value>(value) {
-            Ok(json) => self.hasher.hash_one(json.to_string()),
-            Err(_) => self.hasher.hash_one(value),
-        }
+/// Whether a value is a usual initial value, or consists only of such values.
+fn is_trivial(json: &Value) -> bool {
+    match json {
+        Value::Null | Value::Bool(_) => true,
+        Value::Number(number) => number.as_f64().is_some_and(|number| number.abs() <= 1.0),
+        Value::String(text) => matches!(text.as_str(), "" | "0"),
+        Value::Array(items) => items.iter().all(is_trivial),
+        Value::Object(members) => members.values().all(is_trivial),
     }
 }
 
 /// Removes the waiting step that belongs to `step`.
 fn take_match<T>(waiting: &mut BTreeMap<Step, T>, step: &Step) -> Option<T> {
-    let first_from = |entry: &str| {
-        let start = Step {
-            value_hash: step.value_hash,
-            entry: entry.to_owned(),
-            number: 0,
-        };
-        let (found, _) = waiting.range(start..).next()?;
-        (found.value_hash == step.value_hash).then(|| found.clone())
-    };
-    let same_entry = first_from(&step.entry).filter(|found| found.entry == step.entry);
-    let found = same_entry.or_else(|| first_from(""))?;
+    if step.is_trivial && step.entry.is_empty() {
+        return None;
+    }
+    let with_any_entry = || first_from(waiting, step, "").filter(|_| !step.is_trivial);
+    let found = with_same_entry(waiting, step).or_else(with_any_entry)?;
     waiting.remove(&found)
+}
+
+/// The earliest waiting step with the value and the entry key of `step`.
+fn with_same_entry<T>(waiting: &BTreeMap<Step, T>, step: &Step) -> Option<Step> {
+    first_from(waiting, step, &step.entry).filter(|found| found.entry == step.entry)
+}
+
+/// The first waiting step with the value of `step`, whose entry key is not less than `entry`.
+fn first_from<T>(waiting: &BTreeMap<Step, T>, step: &Step, entry: &str) -> Option<Step> {
+    let start = Step {
+        entry: entry.to_owned(),
+        number: 0,
+        ..*step
+    };
+    let (found, _) = waiting.range(start..).next()?;
+    (found.value_hash == step.value_hash).then(|| found.clone())
 }
 
 #[cfg(test)]
@@ -119,12 +173,12 @@ mod tests {
     #[test]
     fn time_moves_whether_the_write_or_the_deletion_is_first() {
         let mut renames = Renames::default();
-        renames.read(b"[1, 2]");
+        renames.read("old", b"[1, 2]");
         assert_eq!(renames.set(&key("new"), b"[1,2]"), None);
         let new_key = renames.delete(&key("old"), b"[1, 2]", Some(5));
         assert_eq!(new_key, Some(key("new")));
 
-        renames.read(b"7");
+        renames.read("total", b"7");
         assert_eq!(renames.delete(&key("total"), b"7", Some(6)), None);
         assert_eq!(renames.set(&key("amount"), b"7"), Some(6));
         assert_eq!(renames.set(&key("copy"), b"7"), None);
@@ -133,7 +187,7 @@ mod tests {
     #[test]
     fn entries_with_equal_values_are_matched_by_their_keys() {
         let mut renames = Renames::default();
-        renames.read(b"true");
+        renames.read("seen/a", b"true");
         for (old, at_ms) in [("seen/a", Some(1)), ("seen/b", None), ("seen/c", Some(3))] {
             assert_eq!(renames.delete(&key(old), b"true", at_ms), None);
         }
@@ -144,15 +198,56 @@ mod tests {
     #[test]
     fn value_that_was_written_before_it_was_read_is_no_copy() {
         let mut renames = Renames::default();
-        assert_eq!(renames.set(&key("flag"), b"1"), None);
-        renames.read(b"1");
-        assert_eq!(renames.delete(&key("old"), b"1", Some(5)), None);
+        assert_eq!(renames.set(&key("flag"), b"7"), None);
+        renames.read("old", b"7");
+        assert_eq!(renames.delete(&key("old"), b"7", Some(5)), None);
+    }
+
+    #[test]
+    fn trivial_value_is_no_sign_of_a_rename() {
+        for value in [
+            "0",
+            "1",
+            "0.0",
+            "false",
+            "null",
+            r#""""#,
+            "[]",
+            r#"{"n":0}"#,
+        ] {
+            let value = value.as_bytes();
+            for (old, new) in [("attempts", "balance"), ("attempts/a", "balances/b")] {
+                let mut renames = Renames::default();
+                renames.read(old, value);
+                assert_eq!(renames.set(&key("earlier"), value), None);
+                assert_eq!(renames.delete(&key(old), value, Some(5)), None);
+                assert_eq!(renames.set(&key(new), value), None);
+            }
+        }
+    }
+
+    #[test]
+    fn entries_of_a_cleared_collection_are_matched_with_their_copies() {
+        let mut renames = Renames::default();
+        for old in ["holds/a", "holds/b", "other/b"] {
+            renames.read(old, b"7");
+        }
+        assert_eq!(renames.set(&key("seats/b"), b"7"), None);
+
+        let mut moves = Vec::new();
+        for (old, step) in renames.take_read_entries("holds") {
+            let old = key(&old);
+            let new = renames.delete_read(&old, step, Some(5));
+            moves.push((old, new));
+        }
+        let copied = (key("holds/b"), Some(key("seats/b")));
+        assert_eq!(moves, [copied, (key("holds/a"), None)]);
     }
 
     #[test]
     fn converted_value_under_the_same_key_keeps_its_time() {
         let mut renames = Renames::default();
-        renames.read(b"1");
+        renames.read("code", b"1");
         assert_eq!(renames.delete(&key("code"), b"1", Some(5)), None);
         assert_eq!(renames.set(&key("code"), b"\"1\""), Some(5));
     }

@@ -58,7 +58,7 @@ impl ValueExpiry {
         let hash = self.hasher.hash_one(key);
         self.uses.entry(hash).or_insert(Use::Read);
         if let Some(renames) = &mut self.renames {
-            renames.read(value);
+            renames.read(key, value);
         }
     }
 
@@ -129,6 +129,37 @@ impl ValueExpiry {
             }
         }
         change_time(snapshot, changes, key, None)
+    }
+
+    /// Precedes the clearing of a collection. In an upgrade hook, this deletes the old keys of the
+    /// entries that the hook renames.
+    ///
+    /// # Errors
+    /// `write-limit`. The database cannot be read.
+    pub(super) fn before_clear(
+        &mut self,
+        snapshot: &TurnSnapshot,
+        changes: &mut BufferedChanges,
+        name: &str,
+    ) -> Result<(), Problem> {
+        let renames = self.renames.as_mut();
+        let Some(renames) = renames.filter(|_| snapshot.location.has_value_expiry) else {
+            return Ok(());
+        };
+        for (key, step) in renames.take_read_entries(name) {
+            let hash = self.hasher.hash_one(key.as_str());
+            if self.uses.remove(&hash).is_none() {
+                continue; // The hook has deleted this entry before.
+            }
+            let key = FieldKey::parse(&key)?;
+            let at_ms = time_of(snapshot, changes, &key)?;
+            if let Some(new_key) = renames.delete_read(&key, step, at_ms)
+                && self.uses.get(&self.hasher.hash_one(new_key.as_str())) != Some(&Use::Timed)
+            {
+                change_time(snapshot, changes, &new_key, at_ms)?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -53,7 +53,9 @@ impl Show {
             self.seats.insert(seat, "ann".to_owned());
         }
         self.code = "sold".to_owned();
-        self.visits.insert(seat, 7);
+        if self.visits.contains_key(seat) {
+            self.visits.insert(seat, 7);
+        }
         self.groups.insert(seat, vec!["ann".to_owned()]);
     }
 

@@ -87,7 +87,11 @@ impl<T: Value> FieldMap<T> {
 
     /// Returns whether an entry exists.
     pub fn contains_key(&self, key: &str) -> bool {
-        self.get(key).is_some()
+        match self.changed.get(key) {
+            Some(changed) => changed.value.is_some(),
+            // The entry does not go into `read`, or `insert` would take a number for a counter.
+            None => self.read.get(key).is_some() || self.load_entry(key).is_some(),
+        }
     }
 
     /// Returns the number of entries, without reading them.
@@ -110,7 +114,10 @@ impl<T: Value> FieldMap<T> {
         let was_read = self.changed.contains_key(&key) || self.read.get(&key).is_some();
         let entry = self.change(key);
         // A counter keeps its expiry.
-        entry.is_replaced |= entry.baseline.is_some() && !(was_read && storage::is_number(&value));
+        let is_counter = was_read
+            && entry.value.as_ref().is_some_and(storage::is_number)
+            && storage::is_number(&value);
+        entry.is_replaced |= entry.baseline.is_some() && !is_counter;
         entry.value.replace(value)
     }
 

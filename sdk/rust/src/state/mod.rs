@@ -7,6 +7,7 @@
 mod field_list;
 mod field_map;
 mod lazy;
+mod replacement;
 pub(crate) mod storage;
 mod stored;
 mod upgrade;

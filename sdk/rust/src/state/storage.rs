@@ -5,6 +5,7 @@ use std::any::type_name;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::replacement::{self, is_change_of};
 use crate::bindings::odgm::fields::Field;
 use crate::failure::abort;
 use crate::host::fields;
@@ -73,9 +74,8 @@ where
     Some(json)
 }
 
-/// Like [`store`], for a field of the class that a method may have changed or assigned. Rust does
-/// not tell these apart. A struct, collection or number counts as changed, and keeps its expiry.
-/// Any other value, or one of another kind, counts as a new one.
+/// Like [`store`], for a field of the class that a method may have changed or assigned. A new value
+/// ends the expiry of the old one.
 pub(crate) fn store_property<T>(key: &str, value: &T, baseline: Option<&Baseline>)
 where
     T: Serialize + DeserializeOwned,
@@ -83,32 +83,14 @@ where
     let Some(json) = store(key, value, baseline) else {
         return;
     };
-    let old_kind = baseline.and_then(|Baseline(before)| changeable_kind(before));
-    if old_kind.is_none() || old_kind != changeable_kind(&json) {
+    if !baseline.is_some_and(|Baseline(before)| is_change_of(before, &json, value)) {
         remove_old_expiry(key);
-    }
-}
-
-/// The kinds of JSON whose values a method changes without replacing them.
-#[derive(PartialEq, Eq)]
-enum Changeable {
-    Object,
-    Array,
-    Number,
-}
-
-fn changeable_kind(json: &str) -> Option<Changeable> {
-    match json.bytes().next()? {
-        b'{' => Some(Changeable::Object),
-        b'[' => Some(Changeable::Array),
-        b'-' | b'0'..=b'9' => Some(Changeable::Number),
-        _ => None,
     }
 }
 
 /// Returns whether a value is stored as a number.
 pub(super) fn is_number(value: &impl Serialize) -> bool {
-    json::exact(value).is_ok_and(|json| changeable_kind(&json) == Some(Changeable::Number))
+    json::exact(value).is_ok_and(|json| replacement::is_number(&json))
 }
 
 /// Removes the expiry of a field's earlier value. The host would keep it, because the SDK has read

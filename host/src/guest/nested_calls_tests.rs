@@ -137,11 +137,8 @@ fn arguments_beyond_the_limit_of_the_callee_are_not_sent() {
 fn read_only_method_calls_only_read_only_methods() {
     let call = call_with_callers(0);
     planned(&call, true, callee(Some("b"), "value")).sent();
-    for writes in [
-        callee(Some("b"), "m"),
-        callee(None, "f"),
-        callee(None, "value"),
-    ] {
+    planned(&call, true, callee(None, "value")).sent();
+    for writes in [callee(Some("b"), "m"), callee(None, "f")] {
         assert_eq!(planned(&call, true, writes), Planned::Misuse(Code::Invalid));
     }
     let unknown = Callee {

@@ -159,8 +159,15 @@ async fn replay_of_an_own_method_skips_the_calls_of_its_function() {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_team_cannot_make_a_function_skip_calls() {
     assert!(!skips_first_call(function_of("Evil*"), PLAIN, SAME).await);
-    let readonly = "[class]\nreadonly = [\"call-all\"]";
-    assert!(!skips_first_call(method_of("Evil*"), readonly, SAME).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_only_function_makes_no_writing_call_for_another_team() {
+    let scene = Scene::new("[class]\nreadonly = [\"call-all\"]").await;
+    let problem = scene.call(&method_of("Evil*"), SAME[0]).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::Invalid, "{problem}");
+    assert!(scene.ids.0.lock().is_empty());
+    scene.host.odgm.shutdown().await;
 }
 
 /// A client could interrupt the method, and so make the function's calls take effect twice.

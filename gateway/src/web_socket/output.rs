@@ -78,6 +78,10 @@ pub(super) async fn open(
 }
 
 /// How a stream begins.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it is returned once, and taken apart"
+)]
 enum Start {
     Events(Output),
     /// The call has no output.

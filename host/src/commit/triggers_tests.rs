@@ -104,7 +104,7 @@ fn values_are_sent_only_if_configured_and_small_enough() {
         let mut events = FieldEvents::new(class);
         let new = Some(vec![0; bytes].into());
         events.add("k", Some(Bytes::new()), new).unwrap();
-        let events = Vec::from_iter(events.by_key.into_values());
+        let events: Vec<_> = events.by_key.into_values().collect();
         let change = fired(class, &events).unwrap().remove(0).1;
         (change["new"].is_string(), change["omitted"] == true)
     };

@@ -270,7 +270,7 @@ mod tests {
     fn class(params: &[(&str, WitType)], result: Option<&WitType>) -> Class {
         let params = params.iter().map(|(name, ty)| ((*name).into(), ty.clone()));
         Class {
-            methods: vec![Method::from_wit("m", &Vec::from_iter(params), result)],
+            methods: vec![Method::from_wit("m", &params.collect::<Vec<_>>(), result)],
             ..Class::default()
         }
     }

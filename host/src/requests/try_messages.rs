@@ -92,12 +92,11 @@ impl Trial<'_> {
             Some(owner) if message.kind() == MessageKind::Task => Receiver::Task(owner),
             _ => Receiver::of(object.as_ref()),
         };
-        let (payload, form) = match &message.outcome {
-            Some(outcome) => (replies::arguments(&message.key, outcome), PayloadForm::Json),
-            None => {
-                let form = PayloadForm::try_from(message.form).unwrap_or(PayloadForm::Json);
-                (message.payload.clone(), form)
-            }
+        let (payload, form) = if let Some(outcome) = &message.outcome {
+            (replies::arguments(&message.key, outcome), PayloadForm::Json)
+        } else {
+            let form = PayloadForm::try_from(message.form).unwrap_or(PayloadForm::Json);
+            (message.payload.clone(), form)
         };
         let call = LaterCall {
             receiver,

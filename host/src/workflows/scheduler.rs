@@ -59,6 +59,7 @@ pub(crate) struct TurnContext {
 
 /// What the guest has said in this turn about a step without an end.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct OpenStep {
     /// The callee and the arguments, if another attempt may have to be sent.
     pub(super) callee: Option<Callee>,

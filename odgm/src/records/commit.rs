@@ -20,6 +20,10 @@ pub(crate) const INCARNATION_POSITION_BITS: u32 = 12;
 
 /// The result of one turn. It is written as a whole, or not at all. The log stores it in this form.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent flags of a message"
+)]
 pub struct Commit {
     /// The term in which the turn ran, from [`crate::Partition::leader_term`].
     #[prost(uint64, tag = "1")]

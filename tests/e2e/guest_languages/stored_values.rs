@@ -64,7 +64,7 @@ fn components(language: Language) -> [Bytes; 3] {
 }
 
 #[track_caller]
-fn assert_refused(reply: Reply, code: Code, parts: &[&str]) {
+fn assert_refused(reply: &Reply, code: Code, parts: &[&str]) {
     let problem = reply.problem(code).to_string();
     for part in parts {
         assert!(problem.contains(part), "{part} in {problem}");
@@ -81,7 +81,7 @@ async fn argument_has_up_to_128_levels(class: &Class) {
             .send()
     };
     for levels in [129, 10_000] {
-        assert_refused(save(levels).await, Code::Invalid, &["128 levels"]);
+        assert_refused(&save(levels).await, Code::Invalid, &["128 levels"]);
     }
     save(128).await.expect(204);
     let loaded = object.invoke("load", json!([])).await.expect(200);
@@ -92,7 +92,7 @@ async fn exhausted_memory_names_its_limit(class: &Class) {
     let object = class.object("hoarder");
     object.invoke("hoard", json!([10])).await.expect(200);
     let reply = object.invoke("hoard", json!([70])).await;
-    assert_refused(reply, Code::MemoryLimit, &["64 MiB", "memory_mib"]);
+    assert_refused(&reply, Code::MemoryLimit, &["64 MiB", "memory_mib"]);
 }
 
 /// Objects return to the stable version if the canary shrinks or ends.
@@ -105,7 +105,7 @@ async fn canary_keeps_new_members(class: &Class, language: Language, second: &By
         if language == Language::TypeScript {
             reply.ok();
         } else {
-            assert_refused(reply, Code::Conflict, &["members/*.email"]);
+            assert_refused(&reply, Code::Conflict, &["members/*.email"]);
         }
     }
 }
@@ -192,12 +192,12 @@ async fn hook_cannot_delete_unread_fields(class: &Class, misspelt: &Bytes) {
     deploy("force=true").await.ok();
     let consent = format!("lose_state={}.total", class.name);
     let call = paid.invoke("size", json!([])).await;
-    assert_refused(call, Code::Conflict, &["the field total", "--lose-state"]);
+    assert_refused(&call, Code::Conflict, &["the field total", "--lose-state"]);
     assert_eq!(paid.fields().await, before);
 
-    let notes = old("notes/a", json!("a"));
-    noted.put(&notes).send().await.ok();
-    assert_refused(deploy(&consent).await, Code::Conflict, &["field notes/a"]);
+    let with_note = old("notes/a", json!("a"));
+    noted.put(&with_note).send().await.ok();
+    assert_refused(&deploy(&consent).await, Code::Conflict, &["field notes/a"]);
 
     // The consent for `total` outlasts its deployment.
     deploy(&format!("{consent}&force=true")).await.ok();

@@ -45,6 +45,10 @@ pub enum Purpose {
 
 /// A call of a method or function.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent flags of a message"
+)]
 pub struct Invoke {
     /// The name of the class.
     #[prost(message, required, tag = "1")]

@@ -52,6 +52,10 @@ pub struct Precondition {
 
 /// A write of a client to an object.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent flags of a message"
+)]
 pub struct WriteObject {
     /// The name of the class.
     #[prost(string, tag = "1")]

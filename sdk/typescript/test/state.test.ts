@@ -120,10 +120,22 @@ test("a number keeps its expiry only if the method has read the old number", () 
     return fields.timed;
   };
   call(() => {});
-  assert.deepEqual(endedBy((map) => map.has("a") && map.set("a", 7)), ["seats/a"]);
-  assert.deepEqual(endedBy((map) => map.get("b") && map.set("b", 7)), ["seats/b"]);
-  assert.deepEqual(endedBy((map) => map.set("a", Number(map.get("a")) + 1)), []);
-  assert.deepEqual(endedBy((map) => map.set("a", Number([...map.values()][0]) + 1)), []);
+  assert.deepEqual(
+    endedBy((map) => map.has("a") && map.set("a", 7)),
+    ["seats/a"],
+  );
+  assert.deepEqual(
+    endedBy((map) => map.get("b") && map.set("b", 7)),
+    ["seats/b"],
+  );
+  assert.deepEqual(
+    endedBy((map) => map.set("a", Number(map.get("a")) + 1)),
+    [],
+  );
+  assert.deepEqual(
+    endedBy((map) => map.set("a", Number([...map.values()][0]) + 1)),
+    [],
+  );
 });
 
 test("only the fields that a method uses are read", () => {

@@ -419,7 +419,7 @@ test("a function calls an object with the rights of its caller", async () => {
 
 test("authorize decides about a public method that a function calls for a user", async () => {
   const { id } = await foundClub();
-  const glance = (user: string) => server.as(user).functions<typeof Club>("Club").glance(id);
+  const glance = (name: string) => server.as(name).functions<typeof Club>("Club").glance(id);
   expect(await glance("ann")).toEqual(["first"]);
   await expect(glance("bob")).rejects.toMatchObject(DENIED);
 });

@@ -37,6 +37,15 @@ compare_cluster() {
   done
 }
 
+# A read-only method with the default consistency.
+compare_reads() {
+  for_each_build start_counter_cluster
+  for clients in 1 "${client_counts[0]}"; do
+    add_builds gateway ", three hosts and a separate gateway" oprc_values Counter
+    compare_loads "Reads of $counters objects with three copies, $clients clients"
+  done
+}
+
 # $1 is the number of steps. A million take one or two milliseconds.
 oprc_computations() {
   processes=busiest load --objects 10000 --call "Prober/\$1 compute {\"steps\": $1}"

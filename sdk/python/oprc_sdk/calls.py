@@ -126,6 +126,9 @@ def expire(field: str, after: timedelta | None) -> None:
     or counts with it as in `self.attempts += 1`. It ends if a later method deletes the field or
     assigns another value.
     """
+    name, state = field.partition("/")[0], running()
+    if state and not state.declares(name):
+        raise ValueError(f"cannot expire {field}: the class stores no attribute {name}")
     note_write()
     note_expiry(field)
     imports().fields.expire(field, None if after is None else milliseconds(after))

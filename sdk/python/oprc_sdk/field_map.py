@@ -10,7 +10,7 @@ from typing import Any, Generic, NamedTuple, TypeVar, cast
 from . import defaults, json_text
 from .codec import Codec, all_are
 from .errors import ValueMismatch
-from .expiry import is_change_of, is_number, remove_old_expiry
+from .expiry import is_number, remove_old_expiry
 from .host import Fields
 from .values import ANY
 
@@ -172,9 +172,10 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         old = entry.value if entry else self._paged.get(key)
         self._store(key, value)
         # An upgrade, whose map has no prefix, converts values and does not replace them.
-        if not (self._is_read and self._fields and self._prefix) or is_change_of(old, value):
+        if not (self._is_read and self._fields and self._prefix):
             return
-        if not (is_number(value) and (self._has_yielded_numbers or key in self._read_numbers)):
+        has_read_number = is_number(old) or self._has_yielded_numbers or key in self._read_numbers
+        if not (is_number(value) and has_read_number):
             remove_old_expiry(self._field(key))
 
     def _store(self, key: str, value: V) -> None:

@@ -441,6 +441,10 @@ class ObjectState:
         """Prepares for `release`, before any attribute is loaded."""
         self._defaults = copy.deepcopy(self.unused)
 
+    def declares(self, name: str) -> bool:
+        """Returns whether the class stores an attribute or a collection under this name."""
+        return name in self._model.values or name in self._model.collections
+
     def release(self) -> dict[str, Released]:
         """Unloads all values after `save`, and returns them by field.
 

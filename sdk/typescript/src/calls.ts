@@ -7,7 +7,7 @@ import { parse, toBytes, toText, type Json, type Members } from "./json.js";
 import type { Later, Remote } from "./method_types.js";
 import { kebab } from "./names.js";
 import { checkedText } from "./passed.js";
-import { noteWrite, saveBeforeEffect, type GuestClass } from "./state.js";
+import { noteWrite, runningState, saveBeforeEffect, type GuestClass } from "./state.js";
 import { own } from "./values.js";
 
 /** When a message is due: now, after some milliseconds, or at a time. */
@@ -126,7 +126,7 @@ export function callOf(className: string, name: string, args: unknown[]): Call {
   // The host would accept a message or timer, and fail only when it is due.
   if (exported && !own(exported, name)) {
     throw new TypeError(
-      `${className}.${name} cannot be called: a static method needs the tag @function; a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
+      `${className}.${name} cannot be called: the class exports no such method. If the name is right, a static method needs the tag @function; a private method needs timer<${declared}> or message<${declared}>; an external function needs external<T>()`,
     );
   }
   return new Call(project, declared, name, args);
@@ -376,6 +376,10 @@ export function cancelTimer(key: string): boolean {
  * ends if a later method deletes the field or assigns another value.
  */
 export function expire(field: string, delay: number | undefined): void {
+  const [name = ""] = field.split("/");
+  if (runningState()?.declares(name) === false) {
+    throw new TypeError(`cannot expire ${field}: the class stores no property ${name}`);
+  }
   noteWrite();
   noteExpiry(field);
   host("fields").expire(field, delay == null ? undefined : milliseconds(delay));

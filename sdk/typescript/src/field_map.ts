@@ -1,5 +1,5 @@
 import { ValueError } from "./errors.js";
-import { isChangeOf, isNumber, removeOldExpiry } from "./expiry.js";
+import { isNumber, removeOldExpiry } from "./expiry.js";
 import { loadedFrom, textOf } from "./field_text.js";
 import type { FieldStore, Option } from "./imports.js";
 import type { Json } from "./json.js";
@@ -221,8 +221,10 @@ export class FieldMap<V> implements Iterable<[string, V]> {
     const keepsExpiry =
       !this.#isRead ||
       !this.#place?.prefix ||
-      (isNumber(value) && (this.#hasYieldedNumbers || this.#readNumbers?.has(key))) ||
-      isChangeOf((this.#known.get(key) as { value?: V } | undefined)?.value, value);
+      (isNumber(value) &&
+        (this.#hasYieldedNumbers ||
+          this.#readNumbers?.has(key) ||
+          isNumber((this.#known.get(key) as { value?: V } | undefined)?.value)));
     this.#store(key, value);
     if (!keepsExpiry) removeOldExpiry(this.#field(key));
     return this;

@@ -376,6 +376,11 @@ export class ObjectState {
     for (const property of this.#properties) property.rememberInitial();
   }
 
+  /** Whether the class stores a property or a collection under this name. */
+  declares(name: string): boolean {
+    return [...this.#properties, ...this.#collections].some((member) => member.name === name);
+  }
+
   /** Forgets the loaded values after a `save`. The next one has no work until they are used. */
   unload(): void {
     for (const property of this.#properties) {

@@ -9,7 +9,10 @@ use crate::objects::expiry_of_values::{expiring_keys, expiry_times, in_hours, wr
 
 in_each_language!(change_keeps_an_expiry_and_replacement_ends_it);
 
-async fn change_keeps_an_expiry_and_replacement_ends_it(_: Language, components: &Components) {
+async fn change_keeps_an_expiry_and_replacement_ends_it(
+    language: Language,
+    components: &Components,
+) {
     let server = Server::shared(Kind::Embedded).await;
     let class = Class::deploy(&server, "Show", components.show.clone(), "").await;
     let show = class.object("friday");
@@ -33,6 +36,12 @@ async fn change_keeps_an_expiry_and_replacement_ends_it(_: Language, components:
     assert_eq!(call("sell").await, ["attempts", "queue"]);
     assert_eq!(call("hold").await, all);
     assert_eq!(call("reset").await, ["attempts", "code", "queue"]);
+
+    // In Rust, a misspelt field does not compile.
+    if !matches!(language, Language::Rust) {
+        let failure = show.invoke("misspell", json!([])).await.expect(500).json();
+        assert!(failure.to_string().contains("cannot expire seat/A1"));
+    }
 }
 
 in_each_language!(upgrade_keeps_the_expiry_of_renamed_and_converted_fields);

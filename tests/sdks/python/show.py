@@ -26,11 +26,14 @@ class Show:
         self.visits[seat] = 1
         self.groups[seat] = []
 
+    def misspell(self) -> None:
+        expire("seat/A1", timedelta(seconds=1))
+
     def visit(self, seat: str) -> None:
         self.attempts += 1
         self.queue += [seat]
         self.visits[seat] += 1
-        self.groups[seat] += ["bob"]
+        self.groups[seat].append("bob")
 
     def sell(self, seat: str) -> None:
         if self.seats.get(seat) == "ann":
@@ -38,7 +41,9 @@ class Show:
         self.code = "sold"
         if seat in self.visits:
             self.visits[seat] = 7
-        self.groups[seat] = ["ann"]
+        group = self.groups[seat]
+        group[:] = ["ann"]
+        self.groups[seat] = group
 
     def reset(self, seat: str) -> None:
         del self.seats[seat]

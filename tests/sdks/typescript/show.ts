@@ -20,20 +20,24 @@ export default class Show {
     this.groups.set(seat, []);
   }
 
+  misspell(): void {
+    expire("seat/A1", 1000);
+  }
+
   visit(seat: string): void {
     this.attempts += 1;
     this.queue.push(seat);
     this.visits.set(seat, (this.visits.get(seat) ?? 0) + 1);
-    const group = this.groups.get(seat) ?? [];
-    group.push("bob");
-    this.groups.set(seat, group);
+    this.groups.get(seat)?.push("bob");
   }
 
   sell(seat: string): void {
     if (this.seats.get(seat) === "ann") this.seats.set(seat, "ann");
     this.code = "sold";
     if (this.visits.has(seat)) this.visits.set(seat, 7);
-    this.groups.set(seat, ["ann"]);
+    const group = this.groups.get(seat) ?? [];
+    group.splice(0, group.length, "ann");
+    this.groups.set(seat, group);
   }
 
   reset(seat: string): void {

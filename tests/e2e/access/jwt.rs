@@ -473,9 +473,10 @@ fn gateway_without_a_catalog_lets_no_token_call_the_methods_of_sockets() {
         server.kill_host();
         server.kill_gateway();
         server.start_gateway();
-        eventually("the gateway verifies the token", || async {
+        // Without the catalog, the gateway does not know whether the token's issuer is the first.
+        eventually("the gateway refuses the token", || async {
             let reply = user.get("/api/v1/keys").try_send().await.ok()?;
-            (reply.status == 403).then_some(())
+            (reply.status == 503).then_some(())
         })
         .await;
         server.start_host();

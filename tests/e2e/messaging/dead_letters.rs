@@ -160,7 +160,7 @@ async fn messages_to_a_missing_class(server: Server) {
 
     late.redeploy(guests::mailer(), "").await.expect(201);
     eventually("the messages have run", || async {
-        late.retry_work("object=r").await;
+        late.retry_work("").await;
         late.work("").await.is_empty().then_some(())
     })
     .await;

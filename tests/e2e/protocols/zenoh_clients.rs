@@ -195,7 +195,7 @@ async fn invalid_queries_are_refused(kind: Kind) {
             at("/invokes/generation"),
             json!({ "consistency": "stale" }),
             "invalid",
-            "consistency",
+            "cannot be stale",
         ),
     ] {
         let problem = client

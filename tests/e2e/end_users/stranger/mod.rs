@@ -17,7 +17,7 @@ use oprc_tests::{Http, Kind, Server, embedded, eventually, write_secret};
 use oprc_types::error::Code;
 
 use self::attempt::{Attempt, Entitled, Expected, Row};
-use self::scene::{ABSENT, CONFIDENTIAL, OWNER, PRIVATE, Scene};
+use self::scene::{ABSENT, CONFIDENTIAL, KEY, OWNER, PRIVATE, Scene};
 use super::fixture::App;
 
 embedded!(no_operation_reads_or_changes_a_private_object);
@@ -74,6 +74,10 @@ async fn no_operation_reads_or_changes_a_private_object(kind: Kind) {
 async fn walk_as_stranger(scene: &Scene, client: &Http, stranger: Stranger) -> Vec<String> {
     let [of_private, of_absent] =
         [PRIVATE, ABSENT].map(|id| rows::all(&Attempt::new(scene, client, id)));
+    // Both calls of the function under this key are then retries, with equal headers.
+    let function = scene.diaries.through(client).function("who-am-i");
+    function.header("idempotency-key", KEY).send().await;
+
     let mut faults = Vec::new();
     for (row, twin) in of_private.into_iter().zip(of_absent) {
         let answer = row.request.send(client).await;

@@ -113,7 +113,7 @@ pub struct Message {
     pub client: Option<Box<MessageClient>>,
 }
 
-/// The client of the call that has sent a message.
+/// The client of the call that has sent a message. `Feature::NestedAuthorization`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MessageClient {
     /// See [`oprc_types::wire::Invoke::caller`].

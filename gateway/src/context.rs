@@ -187,8 +187,9 @@ impl Context {
         }
     }
 
-    /// Passes on `items` until the caller loses the permission for `action` in `class`. Each item is
-    /// checked, because [`Self::permission_lost`] notices the expiry of a token up to a second late.
+    /// Passes on `items` until the caller loses the permission for `action` in `class`. Each item
+    /// is checked, because [`Self::permission_lost`] notices the expiry of a token up to a second
+    /// late.
     pub(crate) fn while_permitted<S: Stream>(
         &self,
         action: Action,

@@ -183,7 +183,8 @@ impl Authenticator {
     /// by. The subjects of the first issuer are ids without a prefix.
     ///
     /// # Errors
-    /// `unavailable` if the cluster has recorded another first issuer, or the catalog is not loaded.
+    /// `unavailable` if the cluster has recorded another first issuer, or the catalog is not
+    /// loaded.
     fn check_first_issuer(&self, view: &CatalogView) -> Result<()> {
         if view.revision == 0 {
             return Err(keys_not_loaded("the first JWT issuer of the cluster"));

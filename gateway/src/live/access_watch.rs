@@ -150,8 +150,8 @@ impl AccessWatch {
         Ok(watch)
     }
 
-    /// Begins to ask `authorize`, unless the present token of the caller makes that needless. Cancel
-    /// safe.
+    /// Begins to ask `authorize`, unless the present token of the caller makes that needless.
+    /// Cancel safe.
     async fn start_if_needed(&mut self) -> Result<()> {
         if self.checks.is_some() || self.context.is_trusted(&self.call.class) {
             return Ok(());

@@ -1,5 +1,5 @@
-//! The authorization lease of a stream: for whom, and for how long, a run of `authorize` holds if no
-//! commit changes what it has read.
+//! The authorization lease of a stream: for whom, and for how long, a run of `authorize` holds if
+//! no commit changes what it has read.
 //!
 //! A lease ends with the earliest of these, none of which causes an event:
 //!

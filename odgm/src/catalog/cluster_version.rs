@@ -23,7 +23,8 @@ pub(super) fn check_host(founding: Founding, node: &Node) -> Result<(), Problem>
     Err(Problem::new(Code::Conflict, detail).hint("start it with the release of the other hosts"))
 }
 
-/// Makes `version` the active one at `at_ms`. A host that is down counts too, because it may return.
+/// Makes `version` the active one at `at_ms`. A host that is down counts too, because it may
+/// return.
 pub(super) fn finalize(
     state: &CatalogState,
     version: u32,

@@ -22,8 +22,8 @@ pub(crate) const DUE_FIELDS_SENDER: &str = "$due-fields";
 const DUE_FIELDS_METHOD: &str = "expire-fields";
 
 /// Before cluster version 33, each expiring field got a timer of its own. Its name begins with
-/// this, and the key of the field follows. Guests and clients can neither see nor cancel it, because
-/// their names have no control characters.
+/// this, and the key of the field follows. Guests and clients can neither see nor cancel it,
+/// because their names have no control characters.
 const TIMER_PREFIX: &str = "\0field/";
 /// The sender of its message, in place of a class. So these messages have a delivery queue of their
 /// own.

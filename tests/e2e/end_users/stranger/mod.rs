@@ -76,7 +76,7 @@ async fn walk_as_stranger(scene: &Scene, client: &Http, stranger: Stranger) -> V
         [PRIVATE, ABSENT].map(|id| rows::all(&Attempt::new(scene, client, id)));
     // Both calls of the function under this key are then retries, with equal headers.
     let function = scene.diaries.through(client).function("who-am-i");
-    function.header("idempotency-key", KEY).send().await;
+    drop(function.header("idempotency-key", KEY).send().await);
 
     let mut faults = Vec::new();
     for (row, twin) in of_private.into_iter().zip(of_absent) {

@@ -1,8 +1,8 @@
 //! The room's `authorize`.
 
 use crate::exports::oprc::odgm::authorization::{self, Identity};
-use crate::oprc::odgm::{context, fields, objects};
 use crate::oprc::odgm::types::ObjectRef;
+use crate::oprc::odgm::{context, fields, objects};
 use crate::{Guest as _, Room, call, own};
 
 impl authorization::Guest for Room {

@@ -97,12 +97,12 @@ test("an assignment ends the expiry of the old value, and a change inside it doe
   call((cart) => void cart.stock.set("apple", { count: 1 }));
   call((cart) => {
     cart.options.volume++;
-    cart.stock.set("apple", cart.stock.get("apple")!);
+    cart.stock.get("apple")!.count++;
   });
   assert.deepEqual(fields.timed, []);
   call((cart) => {
     cart.owner = "ann";
-    cart.stock.set("apple", { ...cart.stock.get("apple")! });
+    cart.stock.set("apple", cart.stock.get("apple")!);
   });
   assert.deepEqual(fields.timed, ["stock/apple", "owner"]);
 });

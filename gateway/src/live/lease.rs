@@ -1,7 +1,7 @@
 //! The authorization lease of a stream: for whom, and for how long, a run of `authorize` holds if
 //! no commit changes what it has read.
 //!
-//! A lease ends with the earliest of these, none of which causes an event:
+//! A lease ends at the earliest of these moments, which cause no event:
 //!
 //! - The caller's token expires or is revoked, or a renewal brings other claims or scopes.
 //! - A field expires that the run has read. The deletion of that field can be much later.

@@ -29,7 +29,7 @@ pub(crate) struct EffectClaim {
     call: InvocationKey,
     /// How often an operator has retried the dead letter of the call, and so allowed new effects.
     revived: u32,
-    /// The number of earlier claims, all of which were released.
+    /// The number of earlier claims. Each earlier claim was released.
     number: u32,
     retention_ms: u64,
     acquired: OnceCell<Result<(), Problem>>,

@@ -13,7 +13,7 @@
 //! An SDK can tell an assignment from a change also after a read. It then removes the time itself.
 //!
 //! A cleared collection keeps the records of its times until they are due, because its cost must
-//! not grow with their number. No new value gets such a time: nobody can have read its field.
+//! not grow with their number. No new value gets such a time: no run can have read its field.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};

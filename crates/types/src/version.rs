@@ -119,6 +119,8 @@ pub enum Feature {
     ErasureTimes,
     /// The catalog records when the last backup and the last segment of an archive were stored.
     BackupTimes,
+    /// The catalog records the names of purged classes.
+    PurgedNames,
     /// The catalog records whether the last change of a class was a rollback.
     LastRollback,
     /// Copies of objects: a write can skip the triggers, and a listing of fields counts the timers.
@@ -129,6 +131,11 @@ pub enum Feature {
     /// The expiry of a field belongs to its value and needs no timer of its own, and the lifetime
     /// of an object follows the deployed setting.
     ValueExpiry,
+    /// The catalog records that the cluster was restored or recovered, and its `ETag`s then contain
+    /// the new id of the cluster.
+    RecoveredEtags,
+    /// A forward step of a clock that no majority confirms does not make stored outcomes expire.
+    ExpiryLag,
 }
 
 impl Feature {
@@ -144,9 +151,12 @@ impl Feature {
             | Self::FirstIssuer
             | Self::StoredValueChecks
             | Self::BackupTimes
+            | Self::PurgedNames
             | Self::LastRollback
             | Self::ObjectCopies
             | Self::MessageTrial
+            | Self::RecoveredEtags
+            | Self::ExpiryLag
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

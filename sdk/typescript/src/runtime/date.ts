@@ -1,9 +1,11 @@
 // `Date` with the parser of date_parser.ts. That of QuickJS reads some common formats as another
-// time.
+// time. The top level of the project's modules cannot read the clock, which has the build's time.
 import { NativeDate } from "../native_date.js";
 import { parseDate } from "./date_parser.js";
+import { requireCallInOwnCode } from "./own_code.js";
 
 const parseNatively = NativeDate.parse;
+const readClock = NativeDate.now;
 
 /** The usual forms of ISO 8601. With a "T", QuickJS reads them correctly, and much faster. */
 const USUAL =
@@ -22,6 +24,7 @@ function primitiveOf(value: unknown): unknown {
 }
 
 export function Date(...args: unknown[]): unknown {
+  if (!new.target || args.length === 0) requireCallInOwnCode("new Date()");
   if (!new.target) return NativeDate();
   if (args.length === 1) {
     const value = primitiveOf(args[0]);
@@ -30,6 +33,10 @@ export function Date(...args: unknown[]): unknown {
   return Reflect.construct(NativeDate, args, new.target);
 }
 
+NativeDate.now = function now() {
+  requireCallInOwnCode("Date.now()");
+  return readClock();
+};
 NativeDate.parse = (text) => parse(`${text}`);
 NativeDate.prototype.constructor = Date;
 Object.defineProperties(Date, Object.getOwnPropertyDescriptors(NativeDate));

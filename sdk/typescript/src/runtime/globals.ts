@@ -2,13 +2,14 @@
 // mentions them.
 import { getRandomU64 } from "wasi:random/random@0.2.12";
 
-import { phase, requireCall } from "../host.js";
+import { phase } from "../host.js";
 import { TextDecoder, TextEncoder } from "./encoding.js";
 import { console } from "./console.js";
 import { fail } from "./failure.js";
 import { missing } from "./missing.js";
+import { requireCallInOwnCode } from "./own_code.js";
 import { randomFraction } from "./random.js";
-import { currentFrames, nameCallee } from "./stack.js";
+import { nameCallee } from "./stack.js";
 
 phase.isBuild = true;
 // enough to reach the project's code from inside a package
@@ -32,6 +33,7 @@ Object.assign(globalThis, {
   performance: {
     now: () => (phase.isBuild ? 0 : -startClock().monotonic + clock()),
     get timeOrigin() {
+      requireCallInOwnCode("performance.timeOrigin");
       return phase.isBuild ? Date.now() : startClock().time;
     },
   },
@@ -40,9 +42,7 @@ Object.assign(globalThis, {
 // The state of the built-in generator is a part of the snapshot, so its numbers would be the same
 // in each call.
 Math.random = () => {
-  // packages draw numbers while they load, for names that need to be unique only inside of one
-  // instance
-  if (phase.isBuild && currentFrames().some(({ isOwn }) => isOwn)) requireCall("Math.random()");
+  requireCallInOwnCode("Math.random()");
   return randomFraction(getRandomU64);
 };
 

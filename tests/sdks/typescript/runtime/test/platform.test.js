@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { cases } from "../src/platform_cases.js";
@@ -108,11 +108,28 @@ for (const [code, message] of [
     /use hashes, .* in a method.*small.ts:1/,
   ],
   ["const value = Math.random();", /use Math.random\(\) in a method.*small.ts:1/],
+  ["const value = Date.now();", /use Date.now\(\) in a method.*small.ts:1/],
+  ["const value = new Date();", /use new Date\(\) in a method.*small.ts:1/],
   ['const value = () => new WebSocket("ws://a");', /uses WebSocket, which is not available/],
   ['import value from "node:fs";', /small.ts imports node:fs, which is not available/],
 ]) {
   test(`the build rejects: ${code}`, () => assert.rejects(buildWith(code), { stderr: message }));
 }
+
+test("a package reads the clock while it loads, but not for the project's top level", async () => {
+  const folder = "target/node_modules/stamps";
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(
+    `${folder}/index.js`,
+    "const start = new Date(); exports.age = () => Date.now() - start;",
+  );
+  writeFileSync(`${folder}/index.d.ts`, "export function age(): number;");
+
+  await buildWith('import { age } from "stamps"; const value = [age, new Date(0)];');
+  await assert.rejects(buildWith('import { age } from "stamps"; const value = age();'), {
+    stderr: /stamps.index.js, which uses Date.now\(\), in a method.*small.ts:1/,
+  });
+});
 
 test("a class without promises needs no WASI 0.3, and stays small", async () => {
   await buildWith('const value = "async fetch of a URL";');

@@ -110,6 +110,6 @@ pub mod __private {
     pub use crate::registry::{ClassEntry, InterfaceEntry, Kind, MethodEntry, Public};
     pub use crate::schema::{MethodSchema, state_schema};
     pub use crate::state::{State, Stored, authorize, erase, read, upgrade, write};
-    pub use crate::turn::running_class;
+    pub use crate::turn::{assigned, running_class};
     pub use crate::workflow::{WorkflowResult, run_workflow};
 }

@@ -11,7 +11,7 @@ use crate::bindings::odgm::objects::{self as wit, Operator};
 use crate::calls::{Callee, milliseconds};
 use crate::failure::abort;
 use crate::host::{context, objects};
-use crate::state::{FieldMap, storage};
+use crate::state::{FieldMap, new_members, storage};
 use crate::value::{Value, to_json};
 
 /// The name of a field of the class `C`, whose value is a `T`. Each field of a class is a member of
@@ -193,17 +193,28 @@ impl<C: Callee, T: Value> Field<C, T> {
     /// Sets the time after which this object's field has its initial value again; none if it is to
     /// remain.
     ///
-    /// The expiry belongs to the value. It stays if a later method changes a number, a struct or a
-    /// collection, also by assigning another one: call `expire(None)` to end it then. It ends if
-    /// the field gets another string or boolean, or changes between `Some` and `None`.
+    /// The expiry belongs to the value. It stays if a later method changes a number, and ends if
+    /// that method assigns any other value. A method that changes a struct or a collection in place
+    /// fails unless it calls this function or [`Self::keep_expiry`].
     pub fn expire(&self, after: Option<Duration>) {
+        storage::expire(self.own_key(), after.map(milliseconds));
+    }
+
+    /// Keeps the expiry of this object's field, whatever value the method leaves in the field. A
+    /// field without an expiry gets none.
+    pub fn keep_expiry(&self) {
+        storage::keep_expiry(self.own_key());
+    }
+
+    /// Returns the key. Ends the call unless it names a whole field of the running object.
+    fn own_key(&self) -> &str {
         let (class, key) = (C::deployed_name(), &self.key);
         if context::self_().is_none_or(|own| own.class != class) || key.contains("#/") {
             abort(&format!(
                 "cannot expire {key}: only a method of {class} can, and only a whole field"
             ));
         }
-        storage::expire(key, after.map(milliseconds));
+        key
     }
 
     fn condition(&self, operator: Operator, value: &(impl Serialize + ?Sized)) -> Condition<C> {
@@ -323,6 +334,7 @@ impl<C> Found<C> {
     ///
     /// # Panics
     /// If the query has not asked for the field with [`Query::with`], or its value is not a `T`.
+    /// Also if the stored value lacks a member whose default is computed, such as a random id.
     #[track_caller]
     pub fn get<T: Value>(&self, field: Field<C, T>) -> Option<T> {
         let key = &field.key;
@@ -331,7 +343,15 @@ impl<C> Found<C> {
             found.is_some() || self.absent.iter().any(|own| own == key),
             "the query has not returned the field {key}; ask for it with `Query::with`"
         );
-        found.map(|(_, json)| storage::from_json(key, json))
+        let (_, json) = found?;
+        let value = storage::from_json(key, json);
+        if new_members::is_computed(json, &value) {
+            abort(&format!(
+                "the field {key} lacks a member with a computed default, which a query cannot \
+                 store; read the field with a method of its object, or set the member in an upgrade"
+            ));
+        }
+        Some(value)
     }
 }
 

@@ -3,14 +3,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::ptr;
 
 thread_local! {
     /// The name of the running class in the source, and the one under which it is deployed.
     static CLASS: RefCell<Option<(&'static str, String)>> = const { RefCell::new(None) };
     static HAS_WRITTEN: Cell<bool> = const { Cell::new(false) };
     static DELETION: Cell<Option<Deletion>> = const { Cell::new(None) };
-    /// The fields whose expiry the method or step has set.
+    /// The fields whose expiry the method or step has set or kept.
     static TIMED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
+    /// The fields that the method or step has assigned. The address tells a field of the object
+    /// from the same field of another value of the struct.
+    static ASSIGNED: RefCell<BTreeSet<(&'static str, usize)>> =
+        const { RefCell::new(BTreeSet::new()) };
 }
 
 /// How a method has asked to end its object.
@@ -26,6 +31,7 @@ pub(crate) struct Outer {
     has_written: bool,
     deletion: Option<Deletion>,
     timed: BTreeSet<String>,
+    assigned: BTreeSet<(&'static str, usize)>,
 }
 
 /// Begins a run of the class with the name `declared`, which is deployed as `deployed`.
@@ -35,6 +41,7 @@ pub(crate) fn begin(declared: &'static str, deployed: String) -> Outer {
         has_written: HAS_WRITTEN.take(),
         deletion: DELETION.take(),
         timed: TIMED.take(),
+        assigned: ASSIGNED.take(),
     }
 }
 
@@ -44,6 +51,7 @@ impl Drop for Outer {
         HAS_WRITTEN.set(self.has_written);
         DELETION.set(self.deletion);
         TIMED.set(std::mem::take(&mut self.timed));
+        ASSIGNED.set(std::mem::take(&mut self.assigned));
     }
 }
 
@@ -71,8 +79,8 @@ pub(crate) fn take_write() -> bool {
     HAS_WRITTEN.take()
 }
 
-/// Notes that the method has set the expiry of a field. It applies to the value that is stored when
-/// the method or step ends.
+/// Notes that the method has set or kept the expiry of a field. It applies to the value that is
+/// stored when the method or step ends.
 pub(crate) fn note_expiry(key: &str) {
     TIMED.with_borrow_mut(|timed| timed.insert(key.to_owned()));
 }
@@ -81,8 +89,19 @@ pub(crate) fn has_set_expiry(key: &str) -> bool {
     TIMED.with_borrow(|timed| timed.contains(key))
 }
 
+/// Notes that `field` is about to be assigned, and returns it. `#[oprc::methods]` calls this.
+pub fn assigned<'f, T>(key: &'static str, field: &'f mut T) -> &'f mut T {
+    ASSIGNED.with_borrow_mut(|assigned| assigned.insert((key, ptr::from_ref(field).addr())));
+    field
+}
+
+pub(crate) fn has_assigned<T: ?Sized>(key: &'static str, field: &T) -> bool {
+    ASSIGNED.with_borrow(|assigned| assigned.contains(&(key, ptr::from_ref(field).addr())))
+}
+
 pub(crate) fn forget_expiries() {
     TIMED.take();
+    ASSIGNED.take();
 }
 
 pub(crate) fn request_deletion(deletion: Deletion) {

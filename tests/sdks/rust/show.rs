@@ -41,6 +41,7 @@ impl Show {
     /// Changes the values that have numbers or lists.
     pub fn visit(&mut self, seat: &str) {
         self.attempts += 1;
+        Self::FIELDS.queue.keep_expiry();
         self.queue.push(seat.to_owned());
         let visits = self.visits.get(seat).copied().unwrap_or(0);
         self.visits.insert(seat, visits + 1);

@@ -8,6 +8,7 @@ use syn::{Error, Field, Fields, ItemStruct, Result};
 
 use crate::marks::{conditions, doc_text, reject_options};
 use crate::types::{arguments_of, find_name, is_shared_mutable, without_self};
+use crate::{crate_source, expiring};
 
 pub(crate) fn expand(options: TokenStream, item: ItemStruct) -> TokenStream {
     let error = check(options, &item).err();
@@ -44,6 +45,7 @@ fn check(options: TokenStream, item: &ItemStruct) -> Result<()> {
 fn generate(item: &ItemStruct) -> TokenStream {
     let class = &item.ident;
     let doc = doc_text(&item.attrs);
+    let expiring = expiring::fields_of(class, &crate_source::read()).into_iter();
     let names = format_ident!("{class}Fields");
     let initial = quote_spanned!(class.span()=> <#class as ::core::default::Default>::default());
 
@@ -54,6 +56,7 @@ fn generate(item: &ItemStruct) -> TokenStream {
         const _: () = {
             impl ::oprc::__private::State for #class {
                 const DOC: &'static str = #doc;
+                const EXPIRING: &'static [&'static str] = &[#(#expiring),*];
 
                 fn initial() -> Self {
                     #initial

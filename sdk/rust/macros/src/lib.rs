@@ -6,6 +6,7 @@
 
 mod class;
 mod crate_source;
+mod expiring;
 mod interface;
 mod marks;
 mod member;

@@ -226,8 +226,8 @@ impl<T: Value + fmt::Debug> fmt::Debug for FieldList<T> {
 
 #[diagnostic::do_not_recommend]
 impl<T: Value + Sync> Stored for FieldList<T> {
-    fn load(&mut self, key: &'static str, _: Option<SecondDefault>) -> bool {
-        self.elements.load(key, None);
+    fn load(&mut self, key: &'static str, second: Option<SecondDefault>) -> bool {
+        self.elements.load(key, second);
         self.bounds.load(key, None)
     }
 

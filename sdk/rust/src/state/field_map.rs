@@ -32,6 +32,8 @@ pub(super) const CHECKED_ENTRIES: usize = 100;
 pub struct FieldMap<T> {
     /// The field of the class that it was loaded from. Without one, all entries are in `changed`.
     source: Option<&'static str>,
+    /// Whether it stores the computed defaults of the entries that it reads.
+    keeps_defaults: bool,
     /// The entries that were loaded and cannot have changed, with their keys.
     read: FrozenBTreeMap<String, Box<(String, T)>>,
     changed: BTreeMap<String, Changed<T>>,
@@ -56,6 +58,7 @@ impl<T> Default for FieldMap<T> {
     fn default() -> Self {
         Self {
             source: None,
+            keeps_defaults: false,
             read: FrozenBTreeMap::new(),
             changed: BTreeMap::new(),
             expirations: BTreeMap::new(),
@@ -215,7 +218,7 @@ impl<T: Value> FieldMap<T> {
     }
 
     fn load_entry(&self, key: &str) -> Option<T> {
-        storage::load(&format!("{}/{key}", self.source?))
+        storage::load_state(&format!("{}/{key}", self.source?), self.keeps_defaults)
     }
 
     fn remember(&self, key: &str, value: T) -> &(String, T) {
@@ -314,12 +317,13 @@ impl<T: Value + fmt::Debug> fmt::Debug for FieldMap<T> {
 
 #[diagnostic::do_not_recommend]
 impl<T: Value + Sync> Stored for FieldMap<T> {
-    fn load(&mut self, key: &'static str, _: Option<SecondDefault>) -> bool {
+    fn load(&mut self, key: &'static str, second: Option<SecondDefault>) -> bool {
         assert!(
             self.changed.is_empty(),
             "the field {key} must begin empty; add its entries in a method"
         );
         self.source = Some(key);
+        self.keeps_defaults = second.is_some();
         false
     }
 
@@ -411,7 +415,12 @@ impl<'m, T: Value> Iter<'m, T> {
             };
             let (key, value) = if let Some(field) = self.peek_stored(side).filter(comes_first) {
                 let key = key_of(field);
-                let parse = || map.remember(key, storage::from_json(&field.key, &field.value));
+                let parse = || {
+                    map.remember(
+                        key,
+                        storage::from_state(&field.key, &field.value, map.keeps_defaults),
+                    )
+                };
                 let (key, value) = map.read.get(key).unwrap_or_else(parse);
                 (key, Some(value))
             } else {

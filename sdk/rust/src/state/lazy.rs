@@ -75,7 +75,7 @@ impl<T: Value> Deref for Lazy<T> {
     fn deref(&self) -> &T {
         self.value.get_or_init(|| {
             let source = self.source.as_ref().expect("it has a value or a source");
-            storage::load(source.key).unwrap_or_else(|| {
+            storage::load_state(source.key, source.second.is_some()).unwrap_or_else(|| {
                 let initial = source.initial.take().expect("it is loaded once");
                 keep_if_computed(source.key, &initial, source.second);
                 initial
@@ -117,6 +117,11 @@ impl<T: Value + Sync> Stored for Lazy<T> {
             self.check();
             self.source = None;
         }
+    }
+
+    fn is_ambiguous(&self, _: Option<&Baseline>) -> bool {
+        let baseline = self.source.as_ref().and(self.baseline.as_ref());
+        baseline.is_some_and(|baseline| baseline.is_ambiguous::<T>(self))
     }
 
     fn save(&mut self, key: &str, _: Option<&Baseline>) {

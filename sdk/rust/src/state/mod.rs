@@ -4,9 +4,11 @@
 //! that have changed are stored. Once it has written anything, the initial values of the missing
 //! fields are stored too, so that a query sees what a method sees.
 
+mod expiry;
 mod field_list;
 mod field_map;
 mod lazy;
+pub(crate) mod new_members;
 mod replacement;
 pub(crate) mod storage;
 mod stored;
@@ -33,6 +35,9 @@ use crate::turn::{self, Deletion};
 pub trait State: Sized + 'static {
     /// Its doc comment.
     const DOC: &'static str;
+
+    /// The fields whose expiry the code of the crate sets or keeps.
+    const EXPIRING: &'static [&'static str];
 
     /// The state of an object that does not exist.
     fn initial() -> Self;
@@ -98,6 +103,7 @@ pub fn write<S: State, R, E>(method: impl FnOnce(&mut S) -> Result<R, E>) -> Res
         field.detach_unless(key);
     }
     for ((key, field), baseline) in fields.iter_mut().zip(&baselines) {
+        expiry::settle::<S>(key, &**field, baseline.as_ref());
         field.save(key, baseline.as_ref());
     }
     turn::forget_expiries();
@@ -118,6 +124,8 @@ pub(crate) fn change<S: State, R>(body: impl FnOnce(&mut S) -> R) -> R {
 pub fn upgrade<S: State>(from: u32, version: u32, hook: fn(u32, &mut StoredState)) {
     if from < version {
         hook(from, &mut StoredState::new());
+        // The hook has stored its values, so its expiries do not concern the write below.
+        turn::forget_expiries();
         upgrade::check_declared(&S::initial().fields());
     }
     change(|state: &mut S| {

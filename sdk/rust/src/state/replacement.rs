@@ -1,5 +1,5 @@
-//! Decides whether a method has changed the value of a field, which keeps its expiry, or replaced
-//! it. Rust cannot observe an assignment, so this compares the old value with the new one.
+//! Compares the old value of a field with the new one, to find out whether the method must have
+//! replaced the value, which ends its expiry.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -9,16 +9,20 @@ use serde::de::{DeserializeOwned, Deserializer, Error as _, IgnoredAny, Visitor}
 
 use crate::json;
 
-/// Whether `value`, whose JSON is `after`, is a change of the value with the JSON `before`. That
-/// holds for two numbers, two lists, two maps, and two structs or enum variants of the same shape.
-pub(super) fn is_change_of<T: DeserializeOwned>(before: &str, after: &str, value: &T) -> bool {
+/// Whether `value`, whose JSON is `after`, can be a change of the value with the JSON `before`.
+/// That holds for two numbers, two lists, two maps or two structs, but not for two enum variants.
+pub(super) fn can_be_change_of<T: DeserializeOwned>(before: &str, after: &str, value: &T) -> bool {
     match (before.bytes().next(), after.bytes().next()) {
         (Some(b'{'), Some(b'{')) => {
-            is_map::<T>() || (has_same_keys(before, after) && is_same_variant(before, value))
+            (!is_enum::<T>() || has_same_keys(before, after)) && is_same_variant(before, value)
         }
         (Some(b'['), Some(b'[')) => true,
         _ => is_number(before) && is_number(after),
     }
+}
+
+pub(super) fn is_compound(json: &str) -> bool {
+    json.starts_with(['{', '['])
 }
 
 pub(super) fn is_number(json: &str) -> bool {
@@ -37,25 +41,30 @@ fn is_same_variant<T: DeserializeOwned>(before: &str, value: &T) -> bool {
     json::parse::<T>(before.as_bytes()).is_ok_and(|old| discriminant(&old) == discriminant(value))
 }
 
-/// Whether `T` is a map, also inside an `Option` or a newtype. The keys of a map are its content.
-fn is_map<T: DeserializeOwned>() -> bool {
-    let mut is_map = false;
+/// Whether `T` is an enum whose only key names the variant, also inside an `Option` or a newtype.
+fn is_enum<T: DeserializeOwned>() -> bool {
+    let mut is_enum = false;
     // The probe has no data, so it always fails.
-    let _ = T::deserialize(MapProbe(&mut is_map));
-    is_map
+    let _ = T::deserialize(EnumProbe(&mut is_enum));
+    is_enum
 }
 
-/// Notes whether a type asks for a map.
-struct MapProbe<'a>(&'a mut bool);
+/// Notes whether a type asks for an enum.
+struct EnumProbe<'a>(&'a mut bool);
 
-impl<'de> Deserializer<'de> for MapProbe<'_> {
+impl<'de> Deserializer<'de> for EnumProbe<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
         Err(Error::custom("the probe has no data"))
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         *self.0 = true;
         self.deserialize_any(visitor)
     }
@@ -74,7 +83,7 @@ impl<'de> Deserializer<'de> for MapProbe<'_> {
 
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct seq tuple tuple_struct struct enum identifier ignored_any
+        unit_struct seq tuple tuple_struct struct map identifier ignored_any
     }
 }
 
@@ -100,7 +109,7 @@ mod tests {
 
     fn is_change<T: Serialize + DeserializeOwned>(old: &T, new: &T) -> bool {
         let [before, after] = [old, new].map(|value| serde_json::to_string(value).unwrap());
-        is_change_of(&before, &after, new)
+        can_be_change_of(&before, &after, new)
     }
 
     #[test]

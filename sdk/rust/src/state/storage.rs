@@ -5,10 +5,12 @@ use std::any::type_name;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::replacement::{self, is_change_of};
+use super::new_members;
+use super::replacement::{self, can_be_change_of, is_compound};
 use crate::bindings::odgm::fields::Field;
 use crate::failure::abort;
 use crate::host::fields;
+use crate::value::Value;
 use crate::{json, turn};
 
 /// The bytes of a stored value that an error shows.
@@ -19,6 +21,24 @@ pub(super) const PAGE: u32 = 100;
 /// Returns the value of a field; none if it does not exist. One of another type ends the call.
 pub(crate) fn load<T: DeserializeOwned>(key: &str) -> Option<T> {
     fields::get(key).map(|json| from_json(key, &json))
+}
+
+/// Like [`load`], for the state of the object. See [`from_state`].
+pub(super) fn load_state<T: Value>(key: &str, keeps_defaults: bool) -> Option<T> {
+    fields::get(key).map(|json| from_state(key, &json, keeps_defaults))
+}
+
+/// Like [`from_json`], for the state of the object. With `keeps_defaults`, it stores the computed
+/// defaults of members that the field lacks, so that the next call reads the same value.
+pub(super) fn from_state<T: Value>(key: &str, json: &[u8], keeps_defaults: bool) -> T {
+    let value = from_json(key, json);
+    if keeps_defaults
+        && new_members::may_be_computed(json, &value)
+        && let Ok(completed) = json::exact(&value)
+    {
+        fields::initialize(key, completed.as_bytes());
+    }
+    value
 }
 
 /// Reads the value of a field. One of another type ends the call.
@@ -41,6 +61,14 @@ pub struct Baseline(String);
 impl Baseline {
     pub(crate) fn of(value: &impl Serialize) -> Self {
         Self(json::exact(value).unwrap_or_else(|error| inexact(value, &error)))
+    }
+
+    /// Whether `value` is another struct or collection, which can be the old one after a change as
+    /// well as a new one.
+    pub(super) fn is_ambiguous<T: Value>(&self, value: &T) -> bool {
+        json::exact(value).is_ok_and(|json| {
+            json != self.0 && is_compound(&json) && can_be_change_of(&self.0, &json, value)
+        })
     }
 }
 
@@ -83,7 +111,7 @@ where
     let Some(json) = store(key, value, baseline) else {
         return;
     };
-    if !baseline.is_some_and(|Baseline(before)| is_change_of(before, &json, value)) {
+    if !baseline.is_some_and(|Baseline(before)| can_be_change_of(before, &json, value)) {
         remove_old_expiry(key);
     }
 }
@@ -120,6 +148,13 @@ pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
     fields::expire(key, after_ms);
     turn::note_expiry(key);
     turn::note_write();
+}
+
+/// Lets the value that the method leaves in a field have the field's present expiry.
+pub(crate) fn keep_expiry(key: &str) {
+    // The host keeps the expiry only of a field that the method has read. A `Lazy` may not have.
+    fields::get(key);
+    turn::note_expiry(key);
 }
 
 /// Returns the fields whose keys begin with `prefix`, in order. It reads them in pages.

@@ -34,6 +34,11 @@ pub trait Stored {
     /// about to change.
     fn detach_unless(&mut self, _key: &str) {}
 
+    /// Whether it has another value, which the method can have changed as well as replaced.
+    fn is_ambiguous(&self, _baseline: Option<&Baseline>) -> bool {
+        false
+    }
+
     /// Stores what has changed.
     fn save(&mut self, key: &str, baseline: Option<&Baseline>);
 
@@ -63,7 +68,7 @@ pub fn erase<T: Stored>(field: &mut T) -> &mut dyn Stored {
 #[diagnostic::do_not_recommend]
 impl<T: Value + Sync> Stored for T {
     fn load(&mut self, key: &'static str, second: Option<SecondDefault>) -> bool {
-        let Some(stored) = storage::load(key) else {
+        let Some(stored) = storage::load_state(key, second.is_some()) else {
             keep_if_computed(key, self, second);
             return true;
         };
@@ -73,6 +78,10 @@ impl<T: Value + Sync> Stored for T {
 
     fn baseline(&self) -> Option<Baseline> {
         Some(Baseline::of(self))
+    }
+
+    fn is_ambiguous(&self, baseline: Option<&Baseline>) -> bool {
+        baseline.is_some_and(|baseline| baseline.is_ambiguous(self))
     }
 
     fn save(&mut self, key: &str, baseline: Option<&Baseline>) {

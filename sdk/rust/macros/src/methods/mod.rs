@@ -1,5 +1,6 @@
 //! `#[oprc::methods]`: the API of a class, and its entry in the registry of its component.
 
+mod assignments;
 mod atomicity;
 mod entry;
 mod futures;
@@ -34,6 +35,8 @@ pub(crate) fn expand(options: TokenStream, mut item: ItemImpl) -> TokenStream {
             errors.extend(class.add(name, function, &marks).err());
         }
     }
+
+    assignments::observe(&mut item);
 
     // The other functions of a class with a mistake still work, so that the compiler reports only
     // that.

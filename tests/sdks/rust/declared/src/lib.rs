@@ -2,5 +2,6 @@
 
 mod item;
 mod notebook;
+mod seat;
 #[cfg(test)]
 mod tests;

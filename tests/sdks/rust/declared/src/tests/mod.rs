@@ -1,6 +1,7 @@
 mod agreement;
 mod kit;
 mod server;
+mod stored_values;
 mod unit;
 
 use std::fmt::Debug;

@@ -1,8 +1,9 @@
 //! Passes the client of a call on to the messages, steps and tasks that the call starts.
 //!
 //! Otherwise a user could reach any object through a method that takes its id as an argument and
-//! sends it a message. Timers, triggers, replies and the messages of an object to itself have no
-//! client, and so keep the rights of their class.
+//! sends it a message. A message of an object to itself has the client too, because it can pass
+//! such an id on, but the object's own `authorize` is not asked again. Timers, triggers and replies
+//! have no client, and so keep the rights of their class.
 
 use oprc_odgm::{Message, MessageClient, MessageKind, OutgoingMessage};
 use oprc_types::catalog::{Class, ClassSettings};
@@ -39,16 +40,15 @@ pub(crate) fn add_client(
         let message = &mut sent.message;
         let is_to_sender =
             message.class == snapshot.class.as_str() && message.object == snapshot.object.as_str();
+        let is_timer = sent.due_ms > 0 || (is_to_sender && sent.key.is_some());
         let has_client = match message.kind() {
             MessageKind::Task => true,
-            MessageKind::Plain | MessageKind::Workflow => {
-                sent.due_ms == 0 && !message.triggered && !is_to_sender
-            }
+            MessageKind::Plain | MessageKind::Workflow => !is_timer && !message.triggered,
             _ => false,
         };
         if has_client {
-            let is_as_class =
-                access.is_some_and(|it| it.calls_as_class(&message.class, &message.method));
+            let is_as_class = is_to_sender
+                || access.is_some_and(|it| it.calls_as_class(&message.class, &message.method));
             message.client = Some(Box::new(MessageClient {
                 is_as_class,
                 ..client.clone()

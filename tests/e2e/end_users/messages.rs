@@ -11,6 +11,7 @@ use crate::messaging::async_invocations::{accepted, decided, later};
 both!(callee_of_a_step_refuses_a_stranger);
 embedded!(
     receiver_refuses_the_messages_and_tasks_of_a_stranger,
+    message_of_an_object_to_itself_passes_its_user_on,
     timers_and_granted_messages_keep_the_rights_of_the_class
 );
 
@@ -88,6 +89,23 @@ async fn receiver_refuses_the_messages_and_tasks_of_a_stranger(kind: Kind) {
     await_notes(&rooms, "private", &["secret", "told", "asked"]).await;
     act(&own, "d", "start:intrude").await;
     await_notes(&rooms, "private", &["secret", "told", "asked", "intruded"]).await;
+}
+
+async fn message_of_an_object_to_itself_passes_its_user_on(kind: Kind) {
+    let (app, rooms, own) = start(kind).await;
+    let _logs_on_panic = app.server.show_logs_on_panic();
+    act(&own, "a", "relay:private").await;
+    await_notes(&rooms, "own", &["answer"]).await;
+    act(&own, "b", "consult:private").await;
+    await_notes(&rooms, "own", &["answer", "consulted"]).await;
+    await_notes(&rooms, "private", &["secret"]).await;
+
+    let private = rooms.object("private");
+    private.invoke("invite", json!(["eve"])).await.ok();
+    act(&own, "c", "relay:private").await;
+    await_notes(&rooms, "private", &["secret", "asked"]).await;
+    act(&own, "d", "consult:private").await;
+    await_notes(&rooms, "private", &["secret", "asked", "consulted"]).await;
 }
 
 async fn timers_and_granted_messages_keep_the_rights_of_the_class(kind: Kind) {

@@ -120,7 +120,12 @@ impl Guest for Room {
 
     fn consult(room: String, method: String) -> String {
         let other = ObjectRef { id: room, ..own() };
-        workflows::call("ask", &other, &method, b"");
+        let arguments = if method == "post" {
+            r#"["consulted"]"#
+        } else {
+            ""
+        };
+        workflows::call("ask", &other, &method, arguments.as_bytes());
         let Ok(result) = workflows::next().outcome else {
             workflows::propagate("ask");
             unreachable!("the workflow has ended")

@@ -36,6 +36,24 @@ pub fn act(word: &str) {
             let due = Due::Delay(u64::from(verb == "nudge"));
             messages::send(&other, "post", br#"["told"]"#, &Options { due, key: None });
         }
+        ("consult", room) => {
+            let arguments = format!(r#"[{room:?}, "post"]"#);
+            messages::request(
+                &own(),
+                "consult",
+                arguments.as_bytes(),
+                "heard",
+                "consulted",
+            );
+        }
+        ("relay", room) => {
+            let arguments = format!(r#"["request:{room}"]"#);
+            let now = Options {
+                due: Due::Now,
+                key: None,
+            };
+            messages::send(&own(), "act", arguments.as_bytes(), &now);
+        }
         ("flow", _) => messages::request(&own(), "whoami-later", b"", "heard", "flow"),
         ("clear", _) => fields::clear(),
         ("erase", "") => fields::erase(),

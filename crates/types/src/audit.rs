@@ -207,6 +207,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "lose_state": class.lose_state,
         "pause_workflows": deploy.pause_workflows,
         "fail_messages": deploy.fail_messages,
+        "unconfine": deploy.unconfine,
         "grid": settings.grid,
         "http": settings.http_origins,
         "tcp": settings.tcp_addresses,

@@ -14,6 +14,7 @@ use oprc_wasm::{Assets, LoadPurpose, LoadedComponent};
 use tokio::time::{Instant, timeout_at};
 
 use super::callees::check_callees;
+use super::confinement::keep_confinement;
 use super::context::DeployContext;
 use super::state_loss::{canary_refusal, record_consent};
 use super::trigger_targets::rejected_triggers;
@@ -48,8 +49,15 @@ pub(super) async fn check_deployment(
             Ok(unknown) => own_warnings.extend(unknown),
             Err(problem) => refusals.push(problem),
         }
+        let mut confined = part.clone();
+        if !deploy.unconfine {
+            match keep_confinement(host, &mut confined) {
+                Ok(notice) => own_warnings.extend(notice),
+                Err(problem) => refusals.push(problem),
+            }
+        }
         warnings.push(own_warnings);
-        let checked = check_revision(host, &component, deploy, part.clone()).await;
+        let checked = check_revision(host, &component, deploy, confined).await;
         match checked.map_err(|problem| explain_kept_settings(host, part, problem)) {
             Ok(revision) => revisions.push(revision),
             Err(problem) if deploy.classes.len() == 1 => refusals.push(problem),

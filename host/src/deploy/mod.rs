@@ -14,6 +14,7 @@
 
 mod callees;
 mod checks;
+mod confinement;
 mod context;
 mod deployments;
 mod distribution;

@@ -240,7 +240,8 @@ async fn wider_version_is_neither_configured_nor_promoted(class: &Class, root: &
     };
     configure().await.expect(204);
     let unlimited = class.through(root);
-    unlimited.canary(guests::caller(), "", 10).await.expect(201);
+    let canary = unlimited.redeploy_with("canary=10&unconfine=true", guests::caller(), "");
+    canary.await.expect(201);
     let denied = class.promote().await.problem(Code::Denied);
     let detail = denied["detail"].as_str().unwrap();
     assert!(detail.ends_with("missing scope deploy"), "{denied}");
@@ -290,7 +291,7 @@ async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
     // it cannot bring back a version that another key deployed with more
     class
         .through(&teams.root)
-        .redeploy(guests::caller(), "")
+        .redeploy_with("unconfine=true", guests::caller(), "")
         .await
         .expect(201);
     class.redeploy(guests::caller(), "").await.expect(201);
@@ -316,6 +317,47 @@ async fn manifest_cannot_grant_what_the_key_lacks(kind: Kind) {
         .await
         .problem(Code::Denied);
     teams.assert_untouched().await;
+}
+
+async fn deployment_by_an_administrator_keeps_the_rights_of_a_team(kind: Kind) {
+    let teams = Teams::new(kind, &["http:https://*.example.com"]).await;
+    let _logs_on_panic = teams.server.show_logs_on_panic();
+    let manifest = "allow.http = ['https://api.example.com']";
+    let class = Class::deploy(&teams.red, "Red", guests::caller(), manifest).await;
+    let by_root = class.through(&teams.root);
+    let ask = async || {
+        let arguments = call(&teams.payroll, "add");
+        let reply = class.object("o").invoke("ask", arguments).await;
+        reply.expect(200).json()
+    };
+
+    let changed = format!("{manifest}\nreadonly = ['peek']");
+    let deployed = by_root.redeploy(guests::caller(), &changed).await;
+    let deployed = deployed.expect(201).json().to_string();
+    assert!(deployed.contains("keeps its rights"), "{deployed}");
+    assert_eq!(ask().await, "denied");
+
+    by_root.http.delete(class.path()).send().await.ok();
+    by_root
+        .redeploy(guests::caller(), manifest)
+        .await
+        .expect(201);
+    assert_eq!(ask().await, "denied");
+
+    for (wider, right) in [
+        ("allow.classes = ['Blue*']", "call:Blue*"),
+        ("allow.http = ['https://a.test']", "http:https://a.test"),
+    ] {
+        let refused = by_root.redeploy(guests::caller(), wider).await;
+        let denied = refused.problem(Code::Denied);
+        let detail = denied["detail"].as_str().unwrap();
+        assert!(detail.ends_with(right), "{denied}");
+    }
+    teams.assert_untouched().await;
+
+    let unconfined = by_root.redeploy_with("unconfine=true", guests::caller(), manifest);
+    unconfined.await.expect(201);
+    assert_eq!(ask().await, "8");
 }
 
 async fn teams_share_what_both_allow(kind: Kind) {
@@ -445,6 +487,7 @@ async fn atomic_method_includes_another_team_only_with_consent(kind: Kind) {
 embedded!(
     atomic_method_includes_another_team_only_with_consent,
     code_of_one_team_reaches_nothing_of_the_other,
+    deployment_by_an_administrator_keeps_the_rights_of_a_team,
     headers_of_a_client_do_not_reach_another_team,
     manifest_cannot_grant_what_the_key_lacks,
     query_finds_objects_of_another_team_only_if_both_allow_it,

@@ -88,6 +88,10 @@ pub(crate) struct DeployArgs {
     /// Deploy even if the new code would reject waiting timers or messages
     #[arg(long)]
     pub(crate) fail_messages: bool,
+    /// With a key for all classes: take the classes from their team, and give them access to all
+    /// classes; otherwise a class of a team keeps its rights
+    #[arg(long)]
+    pub(crate) unconfine: bool,
     /// Do not ask before a deployment that cannot be rolled back; without a terminal, such a
     /// deployment only prints a warning
     #[arg(long, short)]
@@ -298,6 +302,7 @@ async fn upload(
         .query("lose_state", &args.lose_state)
         .switch("pause_workflows", args.pause_workflows)
         .switch("fail_messages", args.fail_messages)
+        .switch("unconfine", args.unconfine)
         .switch("reversible", needs_confirmation)
         .switch("dry_run", args.dry_run)
         .query("canary", args.canary)

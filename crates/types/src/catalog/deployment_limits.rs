@@ -49,6 +49,36 @@ impl ClassSettings {
         Ok(())
     }
 
+    /// Limits the class to the rights of its `present` version, unless [`Self::limit_to`] has
+    /// already limited the class. Returns whether the class has got the limits of `present`.
+    ///
+    /// A version does not store the network scopes of its key. The class may therefore keep only
+    /// the addresses that `present` allows.
+    ///
+    /// # Errors
+    /// The scope for a right that these settings would add.
+    pub fn keep_limits_of(
+        &mut self,
+        present: &Self,
+        class: &ClassName,
+    ) -> Result<bool, MissingScope> {
+        let reach_of = |settings: &Self| settings.access.as_ref()?.reach.clone();
+        let (None, Some(reach)) = (reach_of(self), reach_of(present)) else {
+            return Ok(false);
+        };
+        let egress = present.egress_policy().unwrap_or_default();
+        let origins = egress.allowed_origins().cloned().map(EgressScope::Origin);
+        let networks = egress.allowed_networks().iter().copied();
+        let words: Vec<_> = origins
+            .chain(networks.map(EgressScope::Network))
+            .map(|scope| Scope::Egress(scope).to_string())
+            .collect();
+        let scopes = Scopes::from_words(words.iter().map(String::as_str));
+        self.check_allowed(&scopes, class, &reach)?;
+        self.access.get_or_insert_default().reach = Some(reach);
+        Ok(true)
+    }
+
     /// Checks that a key with these scopes may restore, promote or configure a version with these
     /// settings, which another key may have deployed.
     ///

@@ -27,6 +27,9 @@ pub(crate) struct DeployOptions {
     pub(super) fail_messages: bool,
     /// Refuse a deployment that cannot be rolled back. Otherwise its result has a warning.
     pub(super) reversible: bool,
+    /// With a key for all classes: take the classes from their team, and give them access to all
+    /// classes. Otherwise a class of a team keeps its rights.
+    pub(super) unconfine: bool,
     /// Deploy as a canary for this percentage of objects.
     #[param(minimum = 1, maximum = 99)]
     pub(super) canary: Option<u32>,

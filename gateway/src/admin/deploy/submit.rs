@@ -86,6 +86,7 @@ pub(super) async fn deploy(
         pause_workflows: options.pause_workflows,
         fail_messages: options.fail_messages,
         reversible: options.reversible,
+        unconfine: options.unconfine,
     };
     options.add_consents(&mut deploy.classes)?;
     let _permit = context.state.limits.admin_requests.take(1)?;

@@ -67,7 +67,8 @@ pub(super) async fn deliver(
     let respelled = with_exported_name(turns, ready);
     let ready = respelled.as_deref().unwrap_or(ready);
     let message = &ready.message;
-    if message.class_number.is_some() && is_for_purged_class(turns, message) {
+    // `run_invocation` checks the class of an asynchronous invocation.
+    if message.async_invocation.is_none() && is_for_purged_class(turns, message) {
         return Ok(DeliveryOutcome::Ran); // settles it without a run
     }
     if message.kind() == MessageKind::CancelChild {

@@ -8,11 +8,14 @@ use oprc_types::id::ClassId;
 
 use crate::executor::TurnExecutor;
 
-/// Whether the message was sent to a class that was purged since.
+/// Whether the message was sent to a class that was purged since. A message that was sent while no
+/// class had the name is only for the first class with that name.
 pub(crate) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bool {
-    let class = message.bound_class();
-    class.is_some_and(|class| turns.locator.is_purged(class))
-        && !is_for_successor(message, turns.locator.catalog().class(&message.class))
+    let is_purged = match message.bound_class() {
+        Some(class) => turns.locator.is_purged(class),
+        None => turns.locator.is_purged_name(&message.class),
+    };
+    is_purged && !is_for_successor(message, turns.locator.catalog().class(&message.class))
 }
 
 /// Checks that the class that was loaded by its name is the one that the message was sent to.
@@ -25,17 +28,17 @@ pub(super) fn check_receiver(
     message: &Message,
     loaded: ClassId,
 ) -> Result<(), Problem> {
-    match message.class_number {
-        Some(class)
-            if class > loaded
-                || turns.locator.is_purged(loaded)
-                || is_for_purged_class(turns, message) =>
-        {
-            let detail = format!("the message is for another class named {}", message.class);
-            Err(Problem::new(Code::Unavailable, detail))
+    let is_for_another = match message.class_number {
+        Some(class) => {
+            class > loaded || turns.locator.is_purged(loaded) || is_for_purged_class(turns, message)
         }
-        _ => Ok(()),
+        None => message.async_invocation.is_none() && is_for_purged_class(turns, message),
+    };
+    if is_for_another {
+        let detail = format!("the message is for another class named {}", message.class);
+        return Err(Problem::new(Code::Unavailable, detail));
     }
+    Ok(())
 }
 
 /// Whether another class sent the message after `successor` was deployed with the receiver's name.

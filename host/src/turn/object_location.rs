@@ -104,6 +104,11 @@ impl ObjectLocator {
         self.odgm.catalog().is_purged(class)
     }
 
+    /// Whether a class with this name was purged. Another class may have the name by now.
+    pub(crate) fn is_purged_name(&self, class: &str) -> bool {
+        self.odgm.catalog().is_purged_name(class)
+    }
+
     /// Whether the partition with this id was deleted with its class.
     pub(crate) fn is_partition_deleted(&self, partition: PartitionId) -> bool {
         self.odgm.catalog().is_partition_deleted(partition)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use oprc_types::catalog::{Canary, Class, StateShape};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
+use oprc_types::version::{ClusterVersion, Feature};
 use oprc_types::wire::{Deployed, PruneVersions};
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
@@ -15,7 +16,7 @@ use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry, no_class};
 use super::{compatibility, standby_indexes};
 use crate::catalog::records::{
-    CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, RemoveRecord,
+    CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, PurgedName, RemoveRecord,
 };
 
 /// The newest versions of a class, which a deployment keeps for rollbacks.
@@ -278,6 +279,11 @@ pub(crate) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) ->
             changes.delete(CatalogKey::Grid(remove.class.clone()));
         }
         changes.delete(CatalogKey::Class(remove.class.clone()));
+        let active = ClusterVersion(state.founding.map_or(0, |it| it.cluster_version));
+        if active.has(Feature::PurgedNames) {
+            let name = remove.class.clone();
+            changes.put(CatalogItem::PurgedName(PurgedName { name }));
+        }
         return changes.changed();
     }
     let current = entry.current().ok_or_else(absent)?;

@@ -13,6 +13,7 @@ const CLASS: u8 = 4;
 const VERSION: u8 = 5;
 const FOUNDING: u8 = 6;
 const API_KEY: u8 = 7;
+const PURGED_NAME: u8 = 8;
 
 /// Names one record. A class sorts before its versions, so that it is loaded first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,7 @@ pub(crate) enum CatalogKey {
     Version { class: ClassId, version: u64 },
     Founding,
     ApiKey(String),
+    PurgedName(String),
 }
 
 /// One write to the catalog's records.
@@ -42,7 +44,12 @@ impl CatalogWrite {
     pub(super) fn into_record(self) -> Option<RecordWrite> {
         let change = match self {
             Self::Put(item) => RecordChange::Put(Box::new(CatalogRecord { item: Some(item) })),
-            Self::Delete(CatalogKey::Counters | CatalogKey::Founding | CatalogKey::Node(_)) => {
+            Self::Delete(
+                CatalogKey::Counters
+                | CatalogKey::Founding
+                | CatalogKey::Node(_)
+                | CatalogKey::PurgedName(_),
+            ) => {
                 return None;
             }
             Self::Delete(CatalogKey::Grid(name)) => RecordChange::DeleteGrid(name),
@@ -106,6 +113,7 @@ impl CatalogKey {
             },
             CatalogItem::Founding(_) => Self::Founding,
             CatalogItem::Key(key) => Self::ApiKey(key.name.clone()),
+            CatalogItem::PurgedName(purged) => Self::PurgedName(purged.name.clone()),
         }
     }
 
@@ -117,6 +125,7 @@ impl CatalogKey {
             Self::Node(id) => [&[NODE], id.to_be_bytes().as_slice()].concat(),
             Self::Grid(name) => [&[GRID], name.as_bytes()].concat(),
             Self::ApiKey(name) => [&[API_KEY], name.as_bytes()].concat(),
+            Self::PurgedName(name) => [&[PURGED_NAME], name.as_bytes()].concat(),
             Self::Class(name) => [&[CLASS], name.as_bytes()].concat(),
             Self::Version { class, version } => [
                 &[VERSION],

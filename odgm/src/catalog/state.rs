@@ -29,6 +29,8 @@ pub(crate) struct CatalogState {
     /// The sum of their [`ClassEntry::total_bytes`].
     pub(super) class_bytes: u64,
     pub(super) api_keys: BTreeMap<String, ApiKey>,
+    /// The names that purged classes have had.
+    purged_names: BTreeSet<String>,
 }
 
 /// A class and its versions.
@@ -112,6 +114,7 @@ impl Default for CatalogState {
             class_names: BTreeMap::new(),
             class_bytes: 0,
             api_keys: BTreeMap::new(),
+            purged_names: BTreeSet::new(),
         }
     }
 }
@@ -143,6 +146,9 @@ impl CatalogState {
             CatalogItem::Key(key) => {
                 self.api_keys.insert(key.name.clone(), key);
             }
+            CatalogItem::PurgedName(purged) => {
+                self.purged_names.insert(purged.name);
+            }
             CatalogItem::Class(record) => {
                 let name = record.name.clone();
                 self.class_names.insert(record.id, name.clone());
@@ -157,7 +163,7 @@ impl CatalogState {
 
     fn delete(&mut self, key: &CatalogKey) {
         match key {
-            CatalogKey::Counters | CatalogKey::Founding => {}
+            CatalogKey::Counters | CatalogKey::Founding | CatalogKey::PurgedName(_) => {}
             CatalogKey::Node(id) => {
                 self.nodes.remove(id);
             }
@@ -321,6 +327,11 @@ impl CatalogState {
     /// Returns `false` for a number that this copy of the catalog does not know yet.
     pub(crate) fn is_purged(&self, class: ClassId) -> bool {
         class.0 < self.counters.next_class && !self.class_names.contains_key(&class)
+    }
+
+    /// Whether a class with this name was purged. Another class may have the name by now.
+    pub(crate) fn is_purged_name(&self, class: &str) -> bool {
+        self.purged_names.contains(class)
     }
 
     /// Those of the numbers for which [`Self::is_purged`] holds.

@@ -115,6 +115,11 @@ impl Catalog {
         self.shared.with(|state| state.is_purged(class))
     }
 
+    /// Whether a class with this name was purged. Another class may have the name by now.
+    pub fn is_purged_name(&self, class: &str) -> bool {
+        self.shared.with(|state| state.is_purged_name(class))
+    }
+
     /// Whether a partition was deleted with its class. Its id is not used again.
     pub fn is_partition_deleted(&self, partition: PartitionId) -> bool {
         self.shared

@@ -7,6 +7,7 @@ use serde_json::json;
 
 both!(purge_deletes_objects);
 embedded!(
+    next_class_gets_no_messages_from_before_its_deployment,
     removal_keeps_objects,
     removed_twice,
     under_load,
@@ -141,6 +142,48 @@ async fn purge_deletes_objects(server: Server) {
         .send()
         .await
         .problem(Code::VersionMismatch);
+}
+
+/// One timer is from before the first class with the name, and one from after the purge of that
+/// class. Both are due when the next class has the name.
+async fn next_class_gets_no_messages_from_before_its_deployment(server: Server) {
+    let mailer = Class::deploy(&server, "Mailer", guests::mailer(), "").await;
+    let receiver = Class {
+        name: format!("{}Receiver", mailer.name),
+        ..mailer.clone()
+    };
+    let post = async || {
+        let arguments = json!({ "class": receiver.name, "id": "o1", "method": "note",
+                                "payload": r#"{"n": 1}"#, "delay": 2000, "key": null });
+        mailer
+            .object("s")
+            .invoke("post", arguments)
+            .await
+            .expect(204);
+    };
+    post().await;
+    receiver.redeploy(guests::mailer(), "").await.expect(201);
+    let purge = format!("{}?purge=true", receiver.path());
+    receiver.http.delete(purge).send().await.ok();
+    gone(&receiver).await;
+    post().await;
+    receiver.redeploy(guests::mailer(), "").await.expect(201);
+    post().await;
+
+    let count = async || {
+        let reply = receiver.object("o1").invoke("count", json!({})).await;
+        reply.expect(200).json()
+    };
+    eventually("the last message has run", || async {
+        (count().await != 0).then_some(())
+    })
+    .await;
+    eventually("the next class has no messages or dead letters", || async {
+        let work = receiver.http.get(format!("{}/work", receiver.path()));
+        (work.send().await.expect(200).json()["items"] == json!([])).then_some(())
+    })
+    .await;
+    assert_eq!(count().await, 1);
 }
 
 async fn removed_twice(server: Server) {

@@ -7,7 +7,7 @@ use oprc_types::id::ClassId;
 /// One stored record of the catalog's state.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CatalogRecord {
-    #[prost(oneof = "CatalogItem", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "CatalogItem", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub(crate) item: Option<CatalogItem>,
 }
 
@@ -33,6 +33,17 @@ pub(crate) enum CatalogItem {
     Founding(Founding),
     #[prost(message, tag = "7")]
     Key(ApiKey),
+    /// Needs `Feature::PurgedNames`.
+    #[prost(message, tag = "8")]
+    PurgedName(PurgedName),
+}
+
+/// A name that a purged class has had. The record stays when another class gets the name, because
+/// a timer can wait for any time. Needs `Feature::PurgedNames`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct PurgedName {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
 }
 
 /// The catalog's revision, and the next free numbers. No number is used twice.

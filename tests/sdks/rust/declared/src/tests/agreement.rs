@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::code;
 use crate::item::{Item, Refusal};
 use crate::notebook::Notebook;
+use crate::seat::Seat;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
@@ -221,4 +222,22 @@ in_both!(timers_messages_and_calls_follow_their_turns, {
         [0.0, 1.0, 0.0]
     );
     assert!(book.call_itself().contains("reentrant-call"));
+});
+
+in_both!(seat_keeps_its_sale_and_its_computed_defaults, {
+    at!(Seat, "sold").hold("ann");
+    at!(Seat, "sold").sell("ann");
+    at!(Seat, "held").hold("ann");
+    at!(Seat, "held").rename(Some(true));
+    assert_eq!(code(try_at!(Seat, "held").swap("bob")), "trap");
+
+    at!(Seat, "old").store_old_receipts();
+    let receipts = at!(Seat, "old").receipts();
+    assert_eq!(receipts.len(), 4);
+    assert!(receipts.iter().all(|(id, at)| *id != 0 && *at != 0));
+
+    advance!(2 * MINUTE);
+    assert_eq!(at!(Seat, "sold").buyer().unwrap(), "ann");
+    assert_eq!(at!(Seat, "held").buyer(), None);
+    assert_eq!(at!(Seat, "old").receipts(), receipts);
 });

@@ -1,4 +1,4 @@
-//! The expiry of plain fields, and the computed defaults of new members.
+//! The expiry of plain fields.
 
 use std::time::Duration;
 
@@ -43,15 +43,4 @@ fn counter_keeps_its_expiry() {
     assert_eq!([Seat::at("a").view(), Seat::at("a").view()], [2, 3]);
     testing::advance(Duration::from_mins(2));
     assert_eq!(Seat::at("a").view(), 1);
-}
-
-#[test]
-fn computed_default_of_a_new_member_is_the_same_in_each_read() {
-    let seat = Seat::at("a");
-    seat.store_old_receipts();
-    let first = seat.receipts();
-    testing::advance(Duration::from_mins(2));
-    assert_eq!(seat.receipts(), first);
-    assert_eq!(first.len(), 4);
-    assert!(first.iter().all(|(id, at)| *id != 0 || *at != 0));
 }

@@ -17,17 +17,18 @@ use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Invoke, Purpose};
 use oprc_wasm::journal::{ClockReadings, EffectList};
 use oprc_wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, KeyBasis, OutgoingContext,
-    OutputGateCheck, RequestEffect,
+    CallContext, CallOutcome, Callee, EffectPermission, GeneratedUuids, InstanceReuse, KeyBasis,
+    OutgoingContext, OutputGateCheck, RequestEffect,
 };
 use tokio::time::Instant;
 
 use super::atomic_calls;
+use super::call_log::CallLog;
 use super::durable_calls::{DurableCall, state_of};
 use super::effect_claim::EffectClaim;
 use super::function_calls::{FunctionCalls, check_outcome_is_kept};
 use super::live_reads::LiveReads;
-use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
+use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, arguments_digest, send};
 use crate::atomic::transaction_scope::TransactionScope;
 use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::grid::object_client::ObjectClient;
@@ -105,6 +106,11 @@ pub(crate) struct ExternalAccess {
     pub(super) readings: Option<ClockReadings>,
     /// What a function must acquire before its first effect.
     pub(super) claim: Option<Arc<EffectClaim>>,
+    /// Set if the writing calls of a function or task must agree with those of its earlier runs.
+    pub(super) log: Option<Arc<CallLog>>,
+    /// Set for a task. The attempts of a task may make different calls, so its `log` gets only the
+    /// calls that contain one of these UUIDs, which no other attempt can repeat.
+    pub(super) uuids: Option<GeneratedUuids>,
     /// Set if the run is one of a live method.
     pub(super) live: Option<LiveReads>,
     calls: u64,
@@ -128,6 +134,8 @@ impl ExternalAccess {
             retried_since_ms: None,
             readings: None,
             claim: None,
+            log: None,
+            uuids: None,
             live: None,
             calls: 0,
             has_read: AtomicBool::new(false),
@@ -179,6 +187,19 @@ impl ExternalAccess {
     pub(crate) fn record_clock(&mut self, begun_ms: Option<u64>) {
         let begun_ms = begun_ms.filter(|ms| self.client.catalog().has_timeless_keys(*ms));
         self.readings = begun_ms.map(ClockReadings::since);
+    }
+
+    /// Adds a call to the run's log if it belongs there, and then returns the log.
+    fn log_call(&self, outgoing: &OutgoingCall) -> Option<Arc<CallLog>> {
+        let log = self.log.as_ref().filter(|_| !outgoing.reads_only())?;
+        let object = outgoing.invoke.object.as_deref().unwrap_or_default();
+        let is_logged = self.uuids.as_ref().is_none_or(|uuids| {
+            uuids.occur_in(object.as_bytes()) || uuids.occur_in(&outgoing.callee.payload)
+        });
+        is_logged.then(|| {
+            log.add(outgoing);
+            log.clone()
+        })
     }
 
     /// Makes the next nested call of the run.
@@ -263,7 +284,14 @@ impl ExternalAccess {
         };
 
         let claim = self.claim.clone().filter(|_| listed.is_some());
+        let log = match &plan {
+            Ok(CallPlan::Send(outgoing)) => self.log_call(outgoing),
+            _ => None,
+        };
         Box::pin(async move {
+            if let Some(log) = log {
+                Box::pin(log.flush(until)).await?;
+            }
             if let Some(claim) = claim {
                 Box::pin(claim.acquire()).await?;
             }

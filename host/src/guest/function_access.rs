@@ -16,8 +16,8 @@ use oprc_types::wire::{
 };
 use oprc_wasm::journal::{ClockReadings, ClockUse};
 use oprc_wasm::{
-    BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, ObjectAccess, ObjectRead,
-    OutgoingContext, PageRange, TaskContext, journal,
+    BucketWrite, CallContext, CallOutcome, Callee, GeneratedUuids, InstanceReuse, ObjectAccess,
+    ObjectRead, OutgoingContext, PageRange, TaskContext, journal,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -59,6 +59,7 @@ impl FunctionAccess {
             .external
             .record_clock(task.retried_since_ms.or(sent_ms));
         access.external.retried_since_ms = task.retried_since_ms;
+        access.external.uuids = Some(GeneratedUuids::default());
         access.task = Some(Box::new(task));
         access
     }
@@ -121,6 +122,10 @@ impl ObjectAccess for FunctionAccess {
 
     fn clock_readings(&self) -> Option<&ClockReadings> {
         self.external.readings.as_ref()
+    }
+
+    fn generated_uuids(&self) -> Option<&GeneratedUuids> {
+        self.external.uuids.as_ref()
     }
 
     fn clock_use(&self) -> Option<&ClockUse> {

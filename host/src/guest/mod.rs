@@ -8,6 +8,7 @@
 //! turn makes these as [`durable_calls`], and an atomic method as [`atomic_calls`].
 
 mod atomic_calls;
+pub(crate) mod call_log;
 mod durable_calls;
 pub(crate) mod effect_claim;
 pub(crate) mod external_access;

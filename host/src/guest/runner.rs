@@ -5,7 +5,8 @@
 //! ids, the second one could skip a debit and make a new deposit. So each run for a client or
 //! another team makes all its calls, unless the manifest lists the function in `deterministic`. A
 //! method must take effect once, so it cannot wait for such a run. For a client's idempotency key
-//! or asynchronous call, an [`EffectClaim`] prevents the second run.
+//! or asynchronous call, an [`EffectClaim`] prevents the second run. The runs for a method or
+//! message share their ids, and a [`CallLog`] checks that they make the same calls.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use oprc_wasm::{
 };
 use uuid::Uuid;
 
+use super::call_log::CallLog;
 use super::effect_claim::EffectClaim;
 use super::external_calls;
 use super::function_access::FunctionAccess;
@@ -30,7 +32,7 @@ use super::method_hint::method_hint;
 use super::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
-use crate::problems::{checked, final_failure, is_unfinished};
+use crate::problems::{checked, final_failure, is_outcome, is_unfinished};
 use crate::turn::idempotency::has_lasting_key;
 use crate::turn::request::{MethodCall, TurnSource};
 use crate::workers::{Dispatcher, run_on_worker};
@@ -323,6 +325,12 @@ pub(crate) fn needs_claim(class: &LoadedClass, method: &MethodName) -> bool {
     !class.is_readonly(method) && !class.class.settings.is_deterministic(method.as_str())
 }
 
+/// Whether a function can run again under the same id, and nobody has declared it deterministic.
+fn needs_log(class: &LoadedClass, call: &CallContext) -> bool {
+    let is_for_method = call.chain.iter().any(|caller| caller.object.is_some());
+    (call.keyed || is_for_method) && !class.class.settings.is_deterministic(call.method.as_str())
+}
+
 /// Runs a function. It acquires `claim` before its first effect.
 ///
 /// # Errors
@@ -355,11 +363,21 @@ pub(crate) async fn run_function(
         // No retry can ask for the outcomes of the calls.
         (context.keyed, context.has_lasting_key) = (false, false);
     }
+    if !repeats_effects && !reads_only && needs_log(class, &context) {
+        access.external.log = CallLog::open(&guests.objects, &context, context.attempts);
+    }
 
     let has_effects = |access: &FunctionAccess| access.effects().any();
-    let (result, access) = guests
+    let (mut result, access) = guests
         .attempt(class, call, context.into(), access, has_effects)
         .await;
+    if let Some(log) = &access.external.log
+        && result.as_ref().err().is_none_or(is_outcome)
+    {
+        result = Box::pin(log.check_complete(call.deadline))
+            .await
+            .and(result);
+    }
 
     if let Some(live) = live {
         let mut outcome = result.map(|output| reply(class, output));
@@ -403,7 +421,8 @@ pub(crate) async fn run_function(
     Ok(reply(class, output))
 }
 
-/// Runs one attempt of a task.
+/// Runs one attempt of a task. `revived` says how often an operator has retried its dead letter,
+/// and so has allowed calls with new random ids.
 ///
 /// # Errors
 /// `suspended`, and what the function fails with.
@@ -412,6 +431,7 @@ pub(crate) async fn run_task(
     class: &LoadedClass,
     call: &MethodCall<'_>,
     task: TaskContext,
+    revived: u64,
 ) -> Result<CallOutput, Problem> {
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
     let mut context = call_context(class, call);
@@ -424,7 +444,8 @@ pub(crate) async fn run_task(
     });
 
     let sent_ms = call.source.delivery().map(|delivery| delivery.sent_ms);
-    let access = FunctionAccess::of_task(guests.objects.clone(), task, sent_ms);
+    let mut access = FunctionAccess::of_task(guests.objects.clone(), task, sent_ms);
+    access.external.log = CallLog::open(&guests.objects, &context, revived);
     let (result, access) = guests.call(class, context.into(), Box::new(access)).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);

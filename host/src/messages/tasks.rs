@@ -79,8 +79,9 @@ pub(super) async fn run_attempt(
         output,
     };
     call.deadline += Duration::from_millis(class.class.settings.limits.task_wall_ms);
+    let revived = ready.message.dead_letter_retries.into();
     // The output of a guest that fails is committed too.
-    let guest = async { Ok(run_task(&turns.guests, class, &call, task).await) };
+    let guest = async { Ok(run_task(&turns.guests, class, &call, task, revived).await) };
     let output = tokio::select! {
         ended = async { tokio::try_join!(guest, attempt.commit_output(pieces, incarnation == current)) } => ended?.0?,
         () = attempt.until_cancelled() => return Err(cancelled()),

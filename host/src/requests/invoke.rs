@@ -11,10 +11,11 @@ use oprc_wasm::ClientGuard;
 use tokio::time::Instant;
 
 use super::async_calls::InvocationLocation;
-use crate::components::class_registry::LoadedClass;
+use crate::components::class_registry::{LoadedClass, find_class};
 use crate::connections;
 use crate::executor::keyed_functions::{run_keyed, stores_outcome};
 use crate::executor::{TurnExecutor, run_read_only};
+use crate::guest::call_log;
 use crate::guest::live_reads::cannot_be_live;
 use crate::guest::runner::run_function;
 use crate::metrics::CallSource;
@@ -32,6 +33,9 @@ pub(crate) async fn invoke(
     mut invoke: Invoke,
     deadline: Instant,
 ) -> Result<Invoked, Problem> {
+    if call_log::is_entry_request(&invoke) {
+        return Box::pin(serve_log_entry(turns, &invoke, deadline)).await;
+    }
     let span = Span::current().child(SpanKind::Internal, || {
         run_name(&invoke.class, &invoke.method)
     });
@@ -60,6 +64,21 @@ pub(crate) fn callee(invoke: &Invoke) -> String {
         Some(object) => format!("{}/{object}.{}", invoke.class, invoke.method),
         None => format!("{}.{}", invoke.class, invoke.method),
     }
+}
+
+async fn serve_log_entry(
+    turns: &TurnExecutor,
+    request: &Invoke,
+    deadline: Instant,
+) -> Result<Invoked, Problem> {
+    let name = ClassName::parse(&request.class)?;
+    turns
+        .classes
+        .wait_for_class(&name, request.revision, deadline)
+        .await?;
+    let limits = find_class(&turns.locator.catalog(), &name)?.settings.limits;
+    let at = InvocationLocation::find(turns, &name, None, &request.invocation)?;
+    call_log::serve(&at.partition, request, &limits, deadline).await
 }
 
 async fn serve(

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
+use crate::guest::call_log::is_entry_request;
 use crate::guest::runner::run_function;
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
@@ -32,6 +33,14 @@ struct CallIds(Mutex<Vec<String>>);
 impl OperationHandler for CallIds {
     fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if let Op::Invoke(call) = op {
+            if is_entry_request(&call) {
+                // The log is empty for each run.
+                let entry = Invoked {
+                    payload: Some(call.payload.clone()),
+                    ..Invoked::default()
+                };
+                return ready(Ok(Answer::Invoked(entry))).boxed();
+            }
             self.0.lock().push(call.invocation.to_string());
         }
         ready(Ok(Answer::Invoked(Invoked::default()))).boxed()

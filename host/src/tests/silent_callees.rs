@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::function_replays::run_for_message;
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
+use crate::guest::call_log::is_entry_request;
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
 
@@ -27,6 +28,10 @@ struct SilentCallee;
 impl OperationHandler for SilentCallee {
     fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         let answer = match op {
+            Op::Invoke(call) if is_entry_request(&call) => Ok(Answer::Invoked(Invoked {
+                payload: Some(call.payload.clone()),
+                ..Invoked::default()
+            })),
             Op::Invoke(call) if call.method == "echo" || call.object.as_deref() == Some("ok") => {
                 Ok(Answer::Invoked(Invoked::default()))
             }

@@ -124,6 +124,35 @@ fn replay_reads_the_same_clock() {
     });
 }
 
+/// The host dies in a function that a method has called, after the function's writing calls.
+#[test]
+fn function_of_a_replayed_method_must_repeat_its_calls() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "readonly = ['value']";
+        let class = Class::deploy(&server, "Call", guests::caller(), manifest).await;
+        let payer = class.object("payer");
+        let ask = |id: &str, function: &str, arguments: &serde_json::Value| {
+            let call = class.object(id).method("ask-function");
+            call.json(&json!([class.name, function, arguments.to_string()]))
+                .header("idempotency-key", "k")
+        };
+
+        // The second run leaves out the calls, and then it chooses another payee.
+        for (always, place, left) in [(false, "after-call:3", -1), (true, "after-call:2", -2)] {
+            let pay = || ask(place, "pay-by-clock", &json!([class.name, always]));
+            dies_at(&server, place, async || drop(pay().try_send().await)).await;
+            pay().send().await.problem(Code::NondeterministicReplay);
+            assert_eq!(payer.fields().await, json!({ "n": left }));
+        }
+
+        let relay = || ask("a", "relay", &json!([class.name, "payer", "add", "[7]"]));
+        dies_at(&server, CRASH, async || drop(relay().try_send().await)).await;
+        assert_eq!(relay().send().await.expect(200).json(), "\"5\"");
+    });
+}
+
 #[test]
 fn nested_call_of_a_message_takes_effect_once() {
     run(async {

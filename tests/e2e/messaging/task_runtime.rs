@@ -14,6 +14,7 @@ embedded!(
     cancelled_task_closes_its_connection,
     task_outlives_a_deployment,
     attempts_share_keys_and_equal_calls,
+    retried_task_creates_no_second_object_with_a_random_id,
     logs_of_an_object_include_all_attempts_of_its_task,
     late_task_names_its_limit_and_its_request
 );
@@ -129,6 +130,21 @@ async fn attempts_share_keys_and_equal_calls(server: Server) {
     let requests = origin.received("/pay");
     let key = |n: usize| &requests[n].headers["idempotency-key"];
     assert_eq!(key(0), key(1));
+}
+
+async fn retried_task_creates_no_second_object_with_a_random_id(server: Server) {
+    let origin = HttpOrigin::new().await;
+    let owner = owner(&server, "tasks = ['order']", origin.url()).await;
+    start(&owner, "order", origin.url(), 1).await;
+    let reply = reply(&owner).await;
+    assert_eq!(
+        reply["failure"]["code"], "nondeterministic-replay",
+        "{reply}"
+    );
+    let path = format!("{}/objects", owner.class.path());
+    let objects = owner.class.http.get(path).send().await.expect(200).json();
+    let count = objects["items"].as_array().map(Vec::len);
+    assert_eq!(count, Some(2), "the owner and one order: {objects}");
 }
 
 async fn logs_of_an_object_include_all_attempts_of_its_task(server: Server) {

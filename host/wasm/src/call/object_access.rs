@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
+use crate::http::GeneratedUuids;
 use crate::journal::{Answer, ClockReadings, ClockUse, EffectList, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other
@@ -183,6 +184,11 @@ pub trait ObjectAccess: Any + Send {
 
     /// Where the run notes the times that it reads, if its idempotency keys leave these times out.
     fn clock_readings(&self) -> Option<&ClockReadings> {
+        None
+    }
+
+    /// Where the run of a task notes the UUIDs that it generates.
+    fn generated_uuids(&self) -> Option<&GeneratedUuids> {
         None
     }
 

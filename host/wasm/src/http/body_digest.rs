@@ -31,7 +31,7 @@ static UUID: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The UUIDs of version 4 that a run can have made of its random bytes. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct GeneratedUuids(Arc<Mutex<HashSet<Uuid>>>);
+pub struct GeneratedUuids(Arc<Mutex<HashSet<Uuid>>>);
 
 impl GeneratedUuids {
     /// Notes that the guest has asked for exactly as many random bytes as a UUID has.
@@ -40,6 +40,12 @@ impl GeneratedUuids {
         if uuids.len() < GENERATED_UUIDS_MAX {
             uuids.insert(Builder::from_random_bytes(random).into_uuid());
         }
+    }
+
+    /// Whether `text` contains one of the UUIDs.
+    pub fn occur_in(&self, text: &[u8]) -> bool {
+        let is_empty = self.0.lock().is_empty();
+        !is_empty && (UUID.find_iter(text)).any(|uuid| self.contains(uuid.as_bytes()))
     }
 
     fn contains(&self, text: &[u8]) -> bool {

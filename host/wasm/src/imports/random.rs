@@ -32,5 +32,8 @@ impl p3::Host for StoreData {
 fn note(data: &mut StoreData, bytes: &[u8]) {
     if let Ok(random) = bytes.try_into() {
         data.uuids.get_or_insert_default().add(random);
+        if let Some(uuids) = data.access.generated_uuids() {
+            uuids.add(random);
+        }
     }
 }

@@ -176,6 +176,14 @@ impl Guest for Caller {
         call(&class, &format!("payee-{choice}"), "add", "[1]")
     }
 
+    fn pay_by_clock(class: String, always: bool) {
+        let now = std::time::UNIX_EPOCH.elapsed().expect("the epoch is past");
+        if always || call(&class, "payer", "value", "") == "0" {
+            call(&class, "payer", "add", "[-1]");
+            call(&class, &format!("payee-{}", now.as_nanos()), "add", "[1]");
+        }
+    }
+
     fn configured(name: String) -> (Option<String>, Option<String>) {
         (
             store::get(&name).expect("the configuration can be read"),

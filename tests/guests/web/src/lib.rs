@@ -16,6 +16,13 @@ wit_bindgen::generate!({
 
 struct Web;
 
+fn random_uuid() -> String {
+    let mut uuid = wasip2::random::random::get_random_bytes(16);
+    uuid[6] = uuid[6] & 0x0f | 0x40; // version 4 of RFC 9562
+    uuid[8] = uuid[8] & 0x3f | 0x80;
+    uuid.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 impl Guest for Web {
     fn fetch(wish: Wish) -> String {
         send::told(&wish)
@@ -89,10 +96,7 @@ impl Guest for Web {
 
     fn stumble(mut wish: Wish) {
         let task = tasks::current().expect("it runs as a task");
-        let mut uuid = wasip2::random::random::get_random_bytes(16);
-        uuid[6] = uuid[6] & 0x0f | 0x40; // version 4 of RFC 9562
-        uuid[8] = uuid[8] & 0x3f | 0x80;
-        wish.body = uuid.iter().map(|byte| format!("{byte:02x}")).collect();
+        wish.body = random_uuid();
         let now = std::time::UNIX_EPOCH.elapsed().expect("the epoch is past");
         wish.body += &format!(" at {}", now.as_millis());
         send::told(&wish);
@@ -103,6 +107,16 @@ impl Guest for Web {
         }
         let stamp = format!("[{}]", now.as_millis());
         objects::invoke(&task.owner, "stamp", stamp.as_bytes()).expect("the stamp is counted");
+        assert!(task.attempt > 1, "on purpose");
+    }
+
+    fn order(_: Wish) {
+        let task = tasks::current().expect("it runs as a task");
+        let order = ObjectRef {
+            class: task.owner.class,
+            id: random_uuid(),
+        };
+        objects::invoke(&order, "add", b"[1]").expect("the order is created");
         assert!(task.attempt > 1, "on purpose");
     }
 

@@ -92,7 +92,7 @@ proptest! {
                 headers.append(name, value.clone());
             }
         }
-        let _ = (etag::for_write(&headers), etag::for_read(&headers, Tag { incarnation: 12, version: 3 }));
+        let _ = (etag::for_write(&headers, etag::History::Recovered(7)), etag::for_read(&headers, Tag { incarnation: 12, version: 3 }, etag::History::Original));
         let _ = (accepted_form(&headers), body_form(&headers), prefers_async(&headers));
         let _ = (expect_json(&headers), expect_no_encoding(&headers));
         let _ = (Deadline::from_headers(&headers), guest_headers(&headers));

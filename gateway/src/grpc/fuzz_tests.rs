@@ -48,7 +48,7 @@ proptest! {
         let precondition = damage(precondition.encode_to_vec(), &changes);
         let precondition = pb::Precondition::decode(precondition.as_slice()).ok();
         if let Ok(headers) = precondition_headers(precondition.as_ref()) {
-            let _ = etag::for_write(&headers);
+            let _ = etag::for_write(&headers, etag::History::Original);
         }
     }
 

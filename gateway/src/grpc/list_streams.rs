@@ -21,7 +21,7 @@ use super::status::{respond, status_of, subject};
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::http::Page;
+use crate::http::{Page, etag};
 use crate::limits::{Load, RequestPermit, StreamPermit};
 use crate::operations::{fields, listing};
 
@@ -49,10 +49,11 @@ pub(super) async fn list_fields(
             let found =
                 fields::fetch_page(&cursor.context, &cursor.class, &object, &cursor.page, false)
                     .await?;
+            let history = etag::history(&cursor.context);
             let last = found.items.last().filter(|_| found.more);
             let next = last.map(|last| cursor.after(&last.key));
             let response = pb::ListFieldsResponse {
-                state: Some(object_state(found.tag)?),
+                state: Some(object_state(found.tag, history)?),
                 fields: object_messages::fields(found.items),
                 stale_ms: found.stale_ms,
             };
@@ -78,13 +79,14 @@ pub(super) async fn list_objects(
     let cursor = respond(opened, "list objects", &subject)?.into_inner();
     let fetch = |cursor: Cursor| async move {
         let found = listing::fetch_page(&cursor.context, &cursor.class, &cursor.page).await?;
+        let history = etag::history(&cursor.context);
         let last = found.items.last().filter(|_| found.more);
         let next = last.map(|last| cursor.after(&last.id));
         let mut objects = Vec::new();
         for entry in found.items {
             objects.push(pb::ListedObject {
                 id: entry.id,
-                state: Some(object_state(entry.tag)?),
+                state: Some(object_state(entry.tag, history)?),
             });
         }
         let stale_ms = found.stale_ms;

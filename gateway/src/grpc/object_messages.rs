@@ -8,8 +8,8 @@ use crate::error::{ApiError, Result};
 use crate::http::etag;
 
 /// The version of an object and its etag, which is the same as in REST.
-pub(super) fn object_state(tag: Tag) -> Result<pb::ObjectState> {
-    let etag = etag::render(tag)?;
+pub(super) fn object_state(tag: Tag, history: etag::History) -> Result<pb::ObjectState> {
+    let etag = etag::render(tag, history)?;
     let etag = etag
         .to_str()
         .map_err(|error| ApiError::new(Code::Internal, format!("an etag is not text: {error}")))?;
@@ -34,10 +34,13 @@ mod tests {
 
     #[test]
     fn state_has_the_etag_of_rest() {
-        let state = object_state(Tag {
-            incarnation: 5,
-            version: 3,
-        })
+        let state = object_state(
+            Tag {
+                incarnation: 5,
+                version: 3,
+            },
+            etag::History::Original,
+        )
         .unwrap();
         assert_eq!((state.version, state.etag.as_str()), (3, "\"5.3\""));
     }

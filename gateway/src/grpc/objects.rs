@@ -16,6 +16,7 @@ use super::request_parsing::{
     authorize, consistency, first_page, idempotency_key, precondition_headers,
 };
 use super::status::{respond, subject};
+use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{ReadCondition, etag};
 use crate::operations::object_json::FieldWrites;
@@ -174,12 +175,13 @@ async fn read(request: Request<pb::GetRequest>) -> Result<pb::GetResponse> {
     let conditions = precondition_headers(message.precondition.as_ref())?;
     let mut found =
         objects::fetch(context, &class, &object, consistency(message.consistency)?).await?;
-    let not_modified = etag::for_read(&conditions, found.tag)? == ReadCondition::NotModified;
+    let not_modified = etag::for_read(&conditions, found.tag, etag::history(context))?
+        == ReadCondition::NotModified;
     if not_modified {
         found.fields.clear();
     }
     Ok(pb::GetResponse {
-        state: Some(object_state(found.tag)?),
+        state: Some(object_state(found.tag, etag::history(context))?),
         fields: object_messages::fields(found.fields),
         not_modified,
         stale_ms: found.stale_ms,
@@ -194,12 +196,13 @@ async fn read_field(request: Request<pb::GetFieldRequest>) -> Result<pb::GetFiel
     let consistency = consistency(message.consistency)?;
     let conditions = precondition_headers(message.precondition.as_ref())?;
     let mut field = fields::fetch(context, &class, &object, &key, consistency).await?;
-    let not_modified = etag::for_read(&conditions, field.tag)? == ReadCondition::NotModified;
+    let not_modified = etag::for_read(&conditions, field.tag, etag::history(context))?
+        == ReadCondition::NotModified;
     if not_modified {
         field.value.clear();
     }
     Ok(pb::GetFieldResponse {
-        state: Some(object_state(field.tag)?),
+        state: Some(object_state(field.tag, etag::history(context))?),
         value: field.value,
         not_modified,
         stale_ms: field.stale_ms,
@@ -227,7 +230,7 @@ async fn find(request: Request<pb::FindRequest>) -> Result<pb::FindResponse> {
     };
     let page = query::find(context, &class, wanted, first.limit, first.consistency).await?;
     let next = query::next_cursor(&page).unwrap_or_default();
-    let objects = page.items.into_iter().map(found_object);
+    let objects = page.items.into_iter().map(|it| found_object(context, it));
     Ok(pb::FindResponse {
         objects: objects.collect::<Result<_, _>>()?,
         next,
@@ -260,10 +263,10 @@ fn conditions(messages: Vec<pb::Condition>) -> Result<Vec<Condition>> {
     messages.into_iter().map(condition).collect()
 }
 
-fn found_object(found: QueryMatch) -> Result<pb::FoundObject> {
+fn found_object(context: &Context, found: QueryMatch) -> Result<pb::FoundObject> {
     Ok(pb::FoundObject {
         id: found.object.id,
-        state: Some(object_state(found.object.tag)?),
+        state: Some(object_state(found.object.tag, etag::history(context))?),
         fields: object_messages::fields(found.fields),
         omitted: found.omitted,
     })
@@ -315,12 +318,15 @@ impl WriteRequest {
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite::new(self.mode, field_writes(self.set, self.delete)?)
                 .forced(options.force)
-                .only_if(etag::for_write(&conditions)?);
+                .only_if(etag::write_condition(context, &conditions).await?);
             let written = objects::apply_write(context, &class, &object, write, &id).await?;
             let deferred = objects::DeferredDeletion::of(&class, &object, &written);
             Ok(Some(pb::WriteResult {
                 deferred: deferred.map(|deletion| deletion.detail),
-                state: written.tag.map(object_state).transpose()?,
+                state: written
+                    .tag
+                    .map(|tag| object_state(tag, etag::history(context)))
+                    .transpose()?,
                 created: written.created,
                 replayed: written.replayed,
                 invocation_id: id.invocation,

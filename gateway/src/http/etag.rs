@@ -1,5 +1,6 @@
 //! Entity tags and conditional requests (RFC 9110, section 13). The tag of an object is
-//! `"<incarnation>.<version>"` and always strong.
+//! `"<incarnation>.<version>"` and always strong. After a restore or a recovery, the tag has a
+//! third part: see [`History`].
 //!
 //! `IfMatch` and `IfNoneMatch` of the crate `headers` do not fit. They compare a list with one tag,
 //! but do not return its tags, which a write must send to the object's host. They also accept any
@@ -9,6 +10,7 @@ use axum::extract::FromRequestParts;
 use axum::http::header::{GetAll, IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution};
 use oprc_types::wire::{Precondition, Tag};
 use utoipa::IntoParams;
@@ -16,6 +18,7 @@ use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use super::header_parameter::header;
 use super::response::header_value;
+use crate::context::Context;
 use crate::error::{ApiError, Result};
 
 /// Maximum of tags in one condition; more are `invalid`.
@@ -24,6 +27,39 @@ const TAGS_MAX: usize = 64;
 const ETAGS: &str = r#"^(\*|(W/)?"[^"]*"( *, *(W/)?"[^"]*"){0,63})$"#;
 const IF_MATCH_TEXT: &str =
     "Only if the object has one of these ETags. With `*`, only if it exists.";
+
+/// The history of writes in which the versions of objects are unique.
+///
+/// A restore or a recovery loses the last writes, and new writes get the versions of the lost
+/// writes. The cluster then has a new random id, and its tags end with that id. So no earlier tag
+/// matches, even if the same backup is restored twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum History {
+    /// The cluster has never been restored or recovered.
+    Original,
+    /// The id that the cluster got in its last restore or recovery.
+    Recovered(u64),
+}
+
+impl History {
+    /// The history of the cluster that has this catalog.
+    pub(crate) fn of(catalog: &CatalogView) -> Self {
+        let recovered = catalog.founding.filter(|founding| founding.is_recovered);
+        recovered.map_or(Self::Original, |it| Self::Recovered(it.cluster))
+    }
+
+    /// The text with which the tags of this history end.
+    fn suffix(self) -> String {
+        match self {
+            Self::Original => String::new(),
+            Self::Recovered(cluster) => format!(".{cluster:x}"),
+        }
+    }
+
+    fn quoted(self, tag: Tag) -> String {
+        format!("\"{}.{}{}\"", tag.incarnation, tag.version, self.suffix())
+    }
+}
 
 /// The headers of a conditional read, for the OpenAPI document.
 pub(crate) struct ReadConditions;
@@ -38,14 +74,15 @@ impl IntoParams for ReadConditions {
     }
 }
 
-/// The condition of a write: an extractor of [`for_write`].
+/// The condition of a write: an extractor of [`write_condition`].
 pub(crate) struct WriteCondition(pub(crate) Option<Precondition>);
 
 impl<S: Sync> FromRequestParts<S> for WriteCondition {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self> {
-        for_write(&parts.headers).map(Self)
+        let context = Context::of(&parts.extensions)?;
+        write_condition(context, &parts.headers).await.map(Self)
     }
 }
 
@@ -59,9 +96,30 @@ impl IntoParams for WriteCondition {
     }
 }
 
+/// The history of the cluster that has responded to a request.
+pub(crate) fn history(context: &Context) -> History {
+    History::of(&context.state.catalog())
+}
+
 /// Formats the tag as a header value.
-pub(crate) fn render(tag: Tag) -> Result<HeaderValue> {
-    header_value(format!("\"{}.{}\"", tag.incarnation, tag.version))
+pub(crate) fn render(tag: Tag, history: History) -> Result<HeaderValue> {
+    header_value(history.quoted(tag))
+}
+
+/// Like [`for_write`], in the history of the cluster. A gateway that has just started loads the
+/// catalog first, because it would otherwise accept a tag from before a restore.
+///
+/// # Errors
+/// Those of [`for_write`]; the catalog cannot be loaded.
+pub(crate) async fn write_condition(
+    context: &Context,
+    headers: &HeaderMap,
+) -> Result<Option<Precondition>> {
+    let mut catalog = context.state.catalog();
+    if catalog.founding.is_none() && headers.contains_key(IF_MATCH) {
+        catalog = Box::pin(context.load_catalog()).await?;
+    }
+    for_write(headers, History::of(&catalog))
 }
 
 /// Reads the condition of a write from `If-Match` and `If-None-Match`; `None` without these
@@ -70,9 +128,9 @@ pub(crate) fn render(tag: Tag) -> Result<HeaderValue> {
 /// # Errors
 /// `invalid` for a malformed list of tags; `version-mismatch` if no object can have any of the
 /// tags.
-pub(crate) fn for_write(headers: &HeaderMap) -> Result<Option<Precondition>> {
-    let if_match = TagList::from_headers(headers, &IF_MATCH)?;
-    let if_none_match = TagList::from_headers(headers, &IF_NONE_MATCH)?;
+pub(crate) fn for_write(headers: &HeaderMap, history: History) -> Result<Option<Precondition>> {
+    let if_match = TagList::from_headers(headers, &IF_MATCH, history)?;
+    let if_none_match = TagList::from_headers(headers, &IF_NONE_MATCH, history)?;
     let absent = match if_none_match {
         None => false,
         Some(TagList::Any) => true,
@@ -117,18 +175,16 @@ pub(crate) enum ReadCondition {
 ///
 /// # Errors
 /// `invalid` for a malformed list of tags; `version-mismatch` if `If-Match` does not hold.
-pub(crate) fn for_read(headers: &HeaderMap, tag: Tag) -> Result<ReadCondition> {
-    if let Some(TagList::Tags(listed)) = TagList::from_headers(headers, &IF_MATCH)?
+pub(crate) fn for_read(headers: &HeaderMap, tag: Tag, history: History) -> Result<ReadCondition> {
+    if let Some(TagList::Tags(listed)) = TagList::from_headers(headers, &IF_MATCH, history)?
         && !listed
             .iter()
             .any(|listed_tag| listed_tag.tag == Some(tag) && !listed_tag.weak)
     {
-        return Err(mismatch(format!(
-            "the object has the ETag \"{}.{}\"",
-            tag.incarnation, tag.version
-        )));
+        let etag = history.quoted(tag);
+        return Err(mismatch(format!("the object has the ETag {etag}")));
     }
-    let is_current = match TagList::from_headers(headers, &IF_NONE_MATCH)? {
+    let is_current = match TagList::from_headers(headers, &IF_NONE_MATCH, history)? {
         None => false,
         Some(TagList::Any) => true,
         Some(TagList::Tags(listed)) => listed.iter().any(|listed_tag| listed_tag.tag == Some(tag)),
@@ -160,11 +216,15 @@ struct ListedTag {
 }
 
 impl TagList {
-    fn from_headers(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>> {
+    fn from_headers(
+        headers: &HeaderMap,
+        name: &HeaderName,
+        history: History,
+    ) -> Result<Option<Self>> {
         if !headers.contains_key(name) {
             return Ok(None);
         }
-        Self::parse(&headers.get_all(name))
+        Self::parse(&headers.get_all(name), &history.suffix())
             .map(Some)
             .ok_or_else(|| {
                 ApiError::invalid(format!(
@@ -174,7 +234,7 @@ impl TagList {
             })
     }
 
-    fn parse(values: &GetAll<'_, HeaderValue>) -> Option<Self> {
+    fn parse(values: &GetAll<'_, HeaderValue>, suffix: &str) -> Option<Self> {
         let lines: Vec<_> = values
             .iter()
             .map(HeaderValue::to_str)
@@ -189,7 +249,7 @@ impl TagList {
         for line in lines {
             let mut rest = line.trim();
             while !rest.is_empty() {
-                let (listed_tag, rest_of_list) = ListedTag::parse(rest)?;
+                let (listed_tag, rest_of_list) = ListedTag::parse(rest, suffix)?;
                 tags.push(listed_tag);
                 rest = rest_of_list;
                 if tags.len() > TAGS_MAX {
@@ -203,7 +263,7 @@ impl TagList {
 
 impl ListedTag {
     /// Parses the first tag of a list and the comma after it; returns the rest.
-    fn parse(text: &str) -> Option<(Self, &str)> {
+    fn parse<'t>(text: &'t str, suffix: &str) -> Option<(Self, &'t str)> {
         let (weak, quoted) = text
             .strip_prefix("W/")
             .map_or((false, text), |strong| (true, strong));
@@ -217,14 +277,14 @@ impl ListedTag {
         Some((
             Self {
                 weak,
-                tag: parse_tag(opaque),
+                tag: opaque.strip_suffix(suffix).and_then(parse_tag),
             },
             rest_of_list,
         ))
     }
 }
 
-/// Parses exactly what [`render`] writes: `05.1` is not `5.1`.
+/// Parses exactly what [`render`] writes before the suffix: `05.1` is not `5.1`.
 fn parse_tag(opaque: &str) -> Option<Tag> {
     let number = |text: &str| {
         let canonical = text == "0"
@@ -260,11 +320,11 @@ mod tests {
     }
 
     fn write(pairs: &[(&HeaderName, &str)]) -> Result<Option<Precondition>, Code> {
-        for_write(&headers(pairs)).map_err(|error| error.problem().kind())
+        for_write(&headers(pairs), History::Original).map_err(|error| error.problem().kind())
     }
 
     fn read(pairs: &[(&HeaderName, &str)]) -> Result<ReadCondition, Code> {
-        for_read(&headers(pairs), AT).map_err(|error| error.problem().kind())
+        for_read(&headers(pairs), AT, History::Original).map_err(|error| error.problem().kind())
     }
 
     #[test]
@@ -377,10 +437,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rendered_tag_parses_back(incarnation in any::<u64>(), version in 1..u64::MAX) {
+        fn rendered_tag_parses_back(incarnation in any::<u64>(), version in 1..u64::MAX, cluster in any::<Option<u64>>()) {
+            let history = cluster.map_or(History::Original, History::Recovered);
             let tag = Tag { incarnation, version };
-            let rendered = render(tag).unwrap();
-            let condition = for_write(&headers(&[(&IF_MATCH, rendered.to_str().unwrap())])).unwrap().unwrap();
+            let rendered = render(tag, history).unwrap();
+            let condition = for_write(&headers(&[(&IF_MATCH, rendered.to_str().unwrap())]), history).unwrap().unwrap();
             prop_assert_eq!(condition.tags, vec![tag]);
         }
     }

@@ -44,7 +44,13 @@ impl AdmittedQuery<'_> {
                 let document =
                     ObjectDocument::new(class, object, found.tag.version, &found.fields)?;
                 let text = reply::to_json(&document)?;
-                reply::read(text.into(), JSON, found.tag, found.stale_ms)
+                reply::read(
+                    text.into(),
+                    JSON,
+                    found.tag,
+                    etag::history(context),
+                    found.stale_ms,
+                )
             }
             Operation::ReplaceObject(object) => {
                 self.write_document(object, WriteKind::Replace).await
@@ -57,7 +63,13 @@ impl AdmittedQuery<'_> {
             Operation::ListFields(object) => self.list_fields(object).await,
             Operation::ReadField(object, key) => {
                 let field = fields::fetch(context, class, object, key, options.consistency).await?;
-                reply::read(field.value, OCTETS, field.tag, field.stale_ms)
+                reply::read(
+                    field.value,
+                    OCTETS,
+                    field.tag,
+                    etag::history(context),
+                    field.stale_ms,
+                )
             }
             Operation::WriteField(object, key) => {
                 let write = ObjectWrite::of_field(key, Some(payload.clone()));
@@ -92,7 +104,13 @@ impl AdmittedQuery<'_> {
 
         let page = fields::fetch_page(self.context, self.class, object, &wanted, false).await?;
         let text = reply::to_json(&FieldListing::new(&page, FieldValue::new)?)?;
-        reply::read(text.into(), JSON, page.tag, page.stale_ms)
+        reply::read(
+            text.into(),
+            JSON,
+            page.tag,
+            etag::history(self.context),
+            page.stale_ms,
+        )
     }
 
     async fn write_document(&self, object: &ObjectId, kind: WriteKind) -> Result<ClientReply> {
@@ -104,12 +122,13 @@ impl AdmittedQuery<'_> {
 
     async fn write(&self, object: &ObjectId, write: ObjectWrite) -> Result<ClientReply> {
         let write = write.forced(self.options.force);
-        let write = write.only_if(etag::for_write(&self.options.headers)?);
+        let write =
+            write.only_if(etag::write_condition(self.context, &self.options.headers).await?);
         let id = self.idempotency_key()?;
 
         let written = objects::apply_write(self.context, self.class, object, write, &id).await?;
         let deferred = DeferredDeletion::of(self.class, object, &written);
-        reply::written(&written, deferred, &id)
+        reply::written(&written, etag::history(self.context), deferred, &id)
     }
 
     async fn invoke(&self, object: Option<&ObjectId>, method: &MethodName) -> Result<ClientReply> {

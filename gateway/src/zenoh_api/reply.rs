@@ -70,9 +70,10 @@ pub(super) fn read(
     payload: Bytes,
     encoding: &'static str,
     tag: Tag,
+    history: etag::History,
     stale_ms: Option<u64>,
 ) -> Result<ClientReply> {
-    let etag = etag::render(tag)?;
+    let etag = etag::render(tag, history)?;
     let attachment = ReplyAttachment {
         version: Some(tag.version),
         etag: etag.to_str().ok(),
@@ -86,10 +87,14 @@ pub(super) fn read(
 /// The reply to a write, which has no payload.
 pub(super) fn written(
     written: &Written,
+    history: etag::History,
     deferred: Option<DeferredDeletion>,
     id: &IdempotencyKey,
 ) -> Result<ClientReply> {
-    let etag = written.tag.map(etag::render).transpose()?;
+    let etag = written
+        .tag
+        .map(|tag| etag::render(tag, history))
+        .transpose()?;
     let attachment = ReplyAttachment {
         invocation_id: Some(&id.invocation),
         version: written.tag.map(|tag| tag.version),
@@ -184,6 +189,7 @@ mod tests {
                 incarnation: 5,
                 version: 3,
             },
+            etag::History::Original,
             Some(7),
         )
         .unwrap();

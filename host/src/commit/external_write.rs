@@ -186,13 +186,11 @@ fn check_precondition(
         return Ok(());
     };
 
-    let etag = tag.map_or_else(
-        || "absent".to_owned(),
-        |tag| format!("\"{}.{}\"", tag.incarnation, tag.version),
-    );
+    // Only the gateway knows the whole `ETag`.
+    let version = tag.map_or(0, |tag| tag.version);
     Err(Problem::new(
         Code::VersionMismatch,
-        format!("{reason}; its ETag is {etag}"),
+        format!("{reason}; its version is {version}"),
     ))
 }
 
@@ -348,7 +346,7 @@ mod tests {
             assert_eq!(checked.is_ok(), holds, "{precondition:?} at {tag:?}");
         }
         let problem = check_precondition(Some(&tags(&[older])), Some(TAG)).unwrap_err();
-        assert!(problem.detail.contains("\"7.3\""), "{problem}");
+        assert!(problem.detail.contains("version is 3"), "{problem}");
     }
 
     #[test]

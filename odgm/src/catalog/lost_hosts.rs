@@ -4,6 +4,7 @@
 use oprc_types::catalog::{Founding, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
+use oprc_types::version::{ClusterVersion, Feature};
 
 use super::change_set::{ChangeSet, CommandResult};
 use super::class_config::with_revision;
@@ -33,6 +34,7 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
     // overrule this host.
     changes.put(CatalogItem::Founding(Founding {
         cluster: keep.cluster,
+        is_recovered: ClusterVersion(founding.cluster_version).has(Feature::RecoveredEtags),
         ..founding
     }));
     for other in state.nodes.values().chain(&keep.restored) {
@@ -108,6 +110,7 @@ mod tests {
                 partitions: 16,
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
+                is_recovered: false,
                 first_issuer: None,
                 backups: None,
             },

@@ -93,6 +93,7 @@ impl TestCatalog {
                 partitions: 16,
                 cluster_version: 0,
                 timeless_keys_since_ms: 0,
+                is_recovered: false,
                 first_issuer: None,
                 backups: None,
             },

@@ -89,6 +89,45 @@ fn new_server_continues_with_a_backup() {
     });
 }
 
+#[test]
+fn etag_of_a_lost_write_matches_no_write_after_a_restore() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Tagged", guests::prober(), "").await;
+        let object = class.object("o");
+        let put = |n: usize| object.put(&json!({ "n": n }));
+        put(0).send().await.expect(201);
+        server.cli(&["backup", "create", "backups"]).await.ok();
+        let written = put(1).send().await.expect(200);
+        let mut lost = vec![written.header("etag").unwrap().to_owned()];
+
+        // The second restore loses the writes that followed the first restore.
+        for n in [2, 3] {
+            server.kill_host();
+            fs::remove_dir_all(server.data_dir()).unwrap();
+            let data_dir = server.data_dir().to_str().unwrap().to_owned();
+            let restore = ["backup", "restore", "backups", "--data-dir", &data_dir];
+            server.cli(&restore).await.ok();
+            server.start_host_with(&[]);
+            server.ready().await;
+
+            let written = put(n).send().await.expect(200);
+            assert_eq!(written.json()["version"], 2, "as that of each lost write");
+            let path = format!("/api/v1/classes/{}/objects/o", class.name);
+            let get = |etag: &str| class.http.get(&path).header("if-none-match", etag);
+            for etag in &lost {
+                put(9).header("if-match", etag).send().await.expect(412);
+                get(etag).send().await.expect(200);
+            }
+            let etag = written.header("etag").unwrap().to_owned();
+            get(&etag).send().await.expect(304);
+            put(n).header("if-match", &etag).send().await.expect(200);
+            lost.push(etag);
+        }
+    });
+}
+
 /// More than a client can read as a whole, so it is restored in several commits.
 const MANY_FIELDS: usize = 1_200;
 

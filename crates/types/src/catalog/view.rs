@@ -85,6 +85,10 @@ pub struct Founding {
     /// Absent until the first backup. Needs `Feature::BackupTimes`.
     #[prost(message, optional, tag = "9")]
     pub backups: Option<BackupTimes>,
+    /// Whether the cluster was restored from a backup or recovered from one host, so that it may
+    /// have lost writes. `Feature::RecoveredEtags`.
+    #[prost(bool, tag = "13")]
+    pub is_recovered: bool,
 }
 
 /// When the commands of `oprc backup` have last reported a success, in milliseconds since the Unix

@@ -84,13 +84,17 @@ pub(crate) async fn call(
         Err(error) => return Err(logs::add_output(&context, &class, Some(&object), error).await),
     };
     let tag = content_tag(invoked.payload.as_deref().unwrap_or_default());
-    let is_current = etag::for_read(&headers, tag)? == ReadCondition::NotModified;
+    // The tag depends only on the content, so it stays valid after a restore.
+    let history = etag::History::Original;
+    let is_current = etag::for_read(&headers, tag, history)? == ReadCondition::NotModified;
     let payload = invoked.payload.clone().filter(|_| !is_current);
     let mut response = respond(Invoked { payload, ..invoked }, request.id)?;
     if is_current {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     }
-    response.headers_mut().insert(ETAG, etag::render(tag)?);
+    response
+        .headers_mut()
+        .insert(ETAG, etag::render(tag, history)?);
     if context.caller.is_authenticated() || context.caller.visitor().is_some() {
         // The result can depend on the caller, whose access can end. A revalidation runs the whole
         // call, so a 304 needs the same rights as the result.

@@ -35,7 +35,7 @@ pub(crate) async fn read(
 ) -> Result<Response> {
     let field = fetch(&context, &class, &object, &key, consistency.get()).await?;
     let value = bytes(OCTETS, field.value);
-    conditional(&headers, field.tag, field.stale_ms, value)
+    conditional(&context, &headers, field.tag, field.stale_ms, value)
 }
 
 /// Set a field to the bytes of the body, whatever its media type; create the object if needed
@@ -84,7 +84,11 @@ async fn change(
     } else {
         StatusCode::NO_CONTENT
     };
-    let tag = written.tag.map(etag::render).transpose()?;
+    let history = etag::history(context);
+    let tag = written
+        .tag
+        .map(|tag| etag::render(tag, history))
+        .transpose()?;
     let response = (status, tag.map(|tag| [(ETAG, tag)]), ());
     id.add_headers(response.into_response(), written.replayed)
 }
@@ -125,5 +129,5 @@ pub(crate) async fn list(
         FieldValue::new
     };
     let listing = FieldListing::new(&page, to_json)?;
-    conditional(&headers, page.tag, page.stale_ms, Json(listing))
+    conditional(&context, &headers, page.tag, page.stale_ms, Json(listing))
 }

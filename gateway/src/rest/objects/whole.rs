@@ -34,22 +34,32 @@ pub(crate) async fn read(
 ) -> Result<Response> {
     let found = fetch(&context, &class, &object, consistency.get()).await?;
     let document = ObjectDocument::new(&class, &object, found.tag.version, &found.fields)?;
-    conditional(&headers, found.tag, found.stale_ms, Json(document))
+    conditional(
+        &context,
+        &headers,
+        found.tag,
+        found.stale_ms,
+        Json(document),
+    )
 }
 
 /// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has
 /// this version.
 pub(super) fn conditional(
+    context: &Context,
     headers: &HeaderMap,
     tag: Tag,
     stale_ms: Option<u64>,
     full: impl IntoResponse,
 ) -> Result<Response> {
-    let mut response = match etag::for_read(headers, tag)? {
+    let history = etag::history(context);
+    let mut response = match etag::for_read(headers, tag, history)? {
         ReadCondition::Send => full.into_response(),
         ReadCondition::NotModified => StatusCode::NOT_MODIFIED.into_response(),
     };
-    response.headers_mut().insert(ETAG, etag::render(tag)?);
+    response
+        .headers_mut()
+        .insert(ETAG, etag::render(tag, history)?);
     Ok(with_staleness(response, stale_ms))
 }
 
@@ -98,7 +108,7 @@ pub(crate) async fn replace(
     let write = params.apply(write)?.only_if(precondition);
     let write = write.lenient(prefers_lenient(&headers));
     let written = apply_write(&context, &class, &object, write, &id).await?;
-    respond_with_version(&class, &object, &written, id)
+    respond_with_version(&context, &class, &object, &written, id)
 }
 
 /// Set or delete some fields of an object; create it if needed
@@ -122,7 +132,7 @@ pub(crate) async fn change(
     let write = params.apply(write)?.only_if(precondition);
     let write = write.lenient(prefers_lenient(&headers));
     let written = apply_write(&context, &class, &object, write, &id).await?;
-    respond_with_version(&class, &object, &written, id)
+    respond_with_version(&context, &class, &object, &written, id)
 }
 
 /// The version of an object after a write.
@@ -135,6 +145,7 @@ pub(crate) struct ObjectVersion<'a> {
 }
 
 fn respond_with_version(
+    context: &Context,
     class: &ClassName,
     object: &ObjectId,
     written: &Written,
@@ -151,7 +162,11 @@ fn respond_with_version(
         id: object.as_str(),
         version: tag.version,
     };
-    let response = (status, [(ETAG, etag::render(tag)?)], Json(version));
+    let response = (
+        status,
+        [(ETAG, etag::render(tag, etag::history(context))?)],
+        Json(version),
+    );
     id.add_headers(response.into_response(), written.replayed)
 }
 

@@ -320,6 +320,7 @@ impl Bootstrap {
             partitions: self.config.partitions.unwrap_or(DEFAULT_GRID_PARTITIONS),
             cluster_version: ClusterVersion::newest().0,
             timeless_keys_since_ms: 0,
+            is_recovered: false,
             first_issuer: None,
             backups: None,
         };

@@ -243,6 +243,7 @@ fn apply_entry(
     let entry = CommitBatch {
         commits: commits.to_vec(),
         now_ms,
+        expiry_lag_ms: 0,
     };
     let mut messages = MessageTransaction::new(state, state.space().partition(), index, now_ms);
     let (writes, replies) = apply_batch(state, &mut messages, &entry, 1, index).unwrap();

@@ -446,7 +446,7 @@ impl TurnSource {
     }
 
     /// Whether the call delivers a message that was sent before the last erasure of its receiver.
-    /// The two times can be from the clocks of different hosts.
+    /// The two times can be from different hosts, which all follow the latest of their clocks.
     ///
     /// # Errors
     /// The database cannot be read.

@@ -4,7 +4,14 @@
 //! three clocks agree, that is the time, and a host whose clock differs from it leads no group.
 //! With fewer hosts there is no majority: then this host trusts its own clock, but follows a step
 //! of it only after a minute. Between steps, time passes as fast as on `CLOCK_BOOTTIME`, which
-//! cannot be set and also counts suspends.
+//! cannot be set and also counts suspends. A forward step that no majority confirms may be wrong,
+//! so stored outcomes do not age by it: see [`HostClock::unconfirmed_ms`].
+//!
+//! Among the clocks that agree, every host follows the latest one (Lamport, "Time, Clocks, and the
+//! Ordering of Events in a Distributed System", 1978). A host underestimates that clock only by the
+//! transit time of the fastest heartbeat, and an effect cannot travel faster between two hosts. So
+//! an effect gets no earlier time than its cause, and the time of a message can be compared with
+//! the time of an erasure on another host.
 //!
 //! All times are in milliseconds. A clock is represented by the time that it showed when this
 //! machine booted: this does not change as time passes, so clocks that were read at different
@@ -13,6 +20,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use oprc_types::clock;
+use oprc_types::limits::IDEMPOTENCY_RETENTION_HOURS;
 use parking_lot::Mutex;
 
 /// Clocks that differ by at most this agree.
@@ -22,6 +30,8 @@ const DIFFERENCE_MAX_MS: i64 = 5_000;
 const WRONG_AFTER_MS: i64 = 3_000;
 /// Without a majority, a step of the system clock is followed after this time.
 const STEP_AFTER_MS: i64 = 60_000;
+/// A forward step stays unconfirmed for this time, after which all earlier outcomes may expire.
+const UNCONFIRMED_FOR_MS: i64 = IDEMPOTENCY_RETENTION_HOURS.cap.cast_signed() * 3_600_000;
 /// A host without a heartbeat for this long has no say.
 const READING_AGE_MAX_MS: i64 = 3_000;
 /// The latest time of another clock, at the end of the year 9999. A later one is wrong anyway, and
@@ -49,6 +59,8 @@ struct ClockState {
     /// Since when the system clock has differed from the corrected time, without a majority that
     /// decides.
     stepped_at_ms: Option<i64>,
+    /// The forward steps that were followed without a majority.
+    unconfirmed: Option<Difference>,
     /// Heartbeats of other hosts.
     peers: BTreeMap<u64, VecDeque<Reading>>,
     /// The hosts whose clocks differ from the majority, with the difference.
@@ -106,6 +118,13 @@ impl HostClock {
         self.0.lock().update(uptime_ms, system_boot_ms(uptime_ms));
     }
 
+    /// The sum of the recent forward steps that this process has followed without a majority. The
+    /// monotonic clock has not seen this time pass.
+    pub(crate) fn unconfirmed_ms(&self) -> u64 {
+        let steps = self.0.lock().unconfirmed;
+        steps.map_or(0, |steps| steps.ahead_ms.cast_unsigned())
+    }
+
     /// How far this host's system clock is ahead of the majority; negative if it is behind. `None`
     /// if it is right, or if there is no majority.
     pub(crate) fn wrong_by_ms(&self) -> Option<i64> {
@@ -128,6 +147,7 @@ impl ClockState {
         Self {
             boot_ms,
             stepped_at_ms: None,
+            unconfirmed: None,
             peers: BTreeMap::new(),
             wrong: BTreeMap::new(),
         }
@@ -145,6 +165,8 @@ impl ClockState {
     }
 
     fn update(&mut self, uptime_ms: i64, system_boot_ms: i64) {
+        self.unconfirmed
+            .take_if(|steps| uptime_ms - steps.since_ms > UNCONFIRMED_FOR_MS);
         self.peers.retain(|_, readings| {
             readings.retain(|reading| uptime_ms - reading.at_ms <= READING_AGE_MAX_MS);
             !readings.is_empty()
@@ -157,12 +179,17 @@ impl ClockState {
             .iter()
             .filter_map(|(node, readings)| Some((*node, latest(readings)?)));
         let clocks: BTreeMap<u64, i64> = peers.chain([(SELF, system_boot_ms)]).collect();
+        let latest_near = |reference_ms: i64| {
+            let agrees = |boot_ms: &i64| (boot_ms - reference_ms).abs() <= DIFFERENCE_MAX_MS;
+            let agreeing = clocks.values().copied().filter(agrees);
+            agreeing.fold(reference_ms, i64::max)
+        };
         let Some(majority) = majority(clocks.values().copied().collect()) else {
             self.wrong.clear();
-            return self.follow_system_clock(uptime_ms, system_boot_ms);
+            return self.follow_system_clock(uptime_ms, latest_near(system_boot_ms));
         };
         let before = std::mem::take(&mut self.wrong);
-        for (node, boot_ms) in clocks {
+        for (&node, boot_ms) in &clocks {
             let ahead_ms = boot_ms - majority;
             if ahead_ms.abs() > DIFFERENCE_MAX_MS {
                 let since_ms = before
@@ -171,11 +198,7 @@ impl ClockState {
                 self.wrong.insert(node, Difference { ahead_ms, since_ms });
             }
         }
-        self.boot_ms = if self.wrong.contains_key(&SELF) {
-            majority
-        } else {
-            system_boot_ms
-        };
+        self.boot_ms = latest_near(majority);
         self.stepped_at_ms = None;
     }
 
@@ -184,6 +207,13 @@ impl ClockState {
         let is_step = (system_boot_ms - self.boot_ms).abs() > DIFFERENCE_MAX_MS;
         let stepped_at_ms = is_step.then(|| self.stepped_at_ms.unwrap_or(uptime_ms));
         if stepped_at_ms.is_none_or(|at_ms| uptime_ms - at_ms >= STEP_AFTER_MS) {
+            if is_step && system_boot_ms > self.boot_ms {
+                let earlier_ms = self.unconfirmed.map_or(0, |steps| steps.ahead_ms);
+                self.unconfirmed = Some(Difference {
+                    ahead_ms: earlier_ms + system_boot_ms - self.boot_ms,
+                    since_ms: uptime_ms,
+                });
+            }
             self.boot_ms = system_boot_ms;
             self.stepped_at_ms = None;
         } else {
@@ -349,6 +379,36 @@ mod tests {
         // small corrections need no confirmation
         run(&mut state, at_ms, 250, &[BOOT_MS + DAY_MS + 100]);
         assert_eq!(state.boot_ms, BOOT_MS + DAY_MS + 100);
+    }
+
+    #[test]
+    fn hosts_whose_clocks_differ_by_seconds_have_the_same_time() {
+        for offsets in [&[0, 4_000][..], &[-4_000, 0, 4_000], &[0, 4_000, DAY_MS]] {
+            let mut boots: Vec<i64> = offsets.iter().map(|ms| BOOT_MS + ms).collect();
+            for _ in offsets {
+                let mut state = ClockState::new(boots[0]);
+                run(&mut state, 0, 5_000, &boots);
+                assert_eq!(state.boot_ms, BOOT_MS + 4_000, "{boots:?}");
+                assert_eq!(state.unconfirmed, None);
+                boots.rotate_left(1);
+            }
+        }
+    }
+
+    #[test]
+    fn forward_steps_without_a_majority_stay_unconfirmed_for_the_longest_retention() {
+        let mut state = ClockState::new(BOOT_MS);
+        let mut at_ms = 0;
+        for (days, unconfirmed_days) in [(2, 2), (1, 2), (4, 5)] {
+            let boots = [BOOT_MS + days * DAY_MS];
+            at_ms = run(&mut state, at_ms, STEP_AFTER_MS + 250, &boots);
+            let unconfirmed_ms = state.unconfirmed.map(|steps| steps.ahead_ms);
+            assert_eq!(unconfirmed_ms, Some(unconfirmed_days * DAY_MS));
+        }
+        state.update(at_ms + UNCONFIRMED_FOR_MS, state.boot_ms);
+        assert!(state.unconfirmed.is_some());
+        state.update(at_ms + UNCONFIRMED_FOR_MS + 1, state.boot_ms);
+        assert_eq!(state.unconfirmed, None);
     }
 
     #[test]

@@ -25,6 +25,10 @@ pub(super) const ERASURE_ID: &str = "\0erasure";
 /// An erasure is stored a day longer than any outcome, because the clocks of leaders differ.
 const ERASURE_RETENTION_MS: u64 = (IDEMPOTENCY_RETENTION_HOURS.cap + 24) * 3_600_000;
 
+/// With a longer lag of the clock, outcomes are not packed: the index of the packs, which is in
+/// memory, would grow with the lag. This number is part of the log's meaning.
+const PACKED_LAG_MS_MAX: u64 = 10 * 60_000;
+
 /// Names the sum of the counted outcomes of a class that expire shortly before `at_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Bucket {
@@ -48,6 +52,8 @@ pub(crate) enum OutcomeWrite<'a> {
         number: u64,
     },
     SetClock(u64),
+    /// Gives each later outcome of the entry a record of its own.
+    SuspendPacks,
     AddToBucket(Bucket, ClassUsage),
     /// Deletes a bucket that has this sum.
     DeleteBucket(Bucket, ClassUsage),
@@ -59,7 +65,7 @@ impl OutcomeWrite<'_> {
         match *self {
             Self::AddToBucket(bucket, added) => Some((bucket.class, added)),
             Self::DeleteBucket(bucket, sum) => Some((bucket.class, sum.negated())),
-            Self::Store { .. } | Self::SetClock(_) => None,
+            Self::Store { .. } | Self::SetClock(_) | Self::SuspendPacks => None,
         }
     }
 }
@@ -97,6 +103,9 @@ pub(crate) fn outcome_usage(commit: &Commit) -> Option<ClassUsage> {
 
 /// Moves the clock to that of the entry's leader, and ends the counting of expired outcomes.
 /// Returns the exact time of the entry.
+///
+/// The clock stays behind by [`CommitBatch::expiry_lag_ms`]. The returned time does not, so that a
+/// new outcome keeps its whole retention when the lag ends.
 pub(crate) fn expire_outcomes(
     stored: &impl RetainedOutcomes,
     batch: &CommitBatch,
@@ -104,9 +113,13 @@ pub(crate) fn expire_outcomes(
 ) -> Result<u64, OdgmError> {
     let clock_ms = stored.outcome_clock_ms()?;
     let now_ms = batch.now_ms.max(clock_ms);
-    if now_ms - clock_ms >= CLOCK_STEP_MS {
-        write(OutcomeWrite::SetClock(now_ms));
-        for (bucket, usage) in stored.due_buckets(now_ms)? {
+    if batch.expiry_lag_ms > PACKED_LAG_MS_MAX {
+        write(OutcomeWrite::SuspendPacks);
+    }
+    let expiry_ms = batch.now_ms.saturating_sub(batch.expiry_lag_ms);
+    if expiry_ms.saturating_sub(clock_ms) >= CLOCK_STEP_MS {
+        write(OutcomeWrite::SetClock(expiry_ms));
+        for (bucket, usage) in stored.due_buckets(expiry_ms)? {
             write(OutcomeWrite::DeleteBucket(bucket, usage));
         }
     }

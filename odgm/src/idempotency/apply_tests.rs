@@ -5,7 +5,7 @@
 use oprc_types::id::ClassId;
 use oprc_types::wire::Tag;
 
-use crate::records::{Change, Commit, CommitReply};
+use crate::records::{Change, Commit, CommitBatch, CommitReply};
 use crate::state_machine::apply_tests::{ABSENT, call, outcome};
 use crate::state_machine::test_model::Model;
 use crate::testing::commit;
@@ -158,4 +158,25 @@ fn outcomes_count_until_they_expire_by_the_clock_of_the_log() {
     model.apply_at(&[], 7, HOUR_MS * 101 / 100);
     assert!(model.calls.outcomes.is_empty() && model.calls.buckets.is_empty());
     assert!(model.usage.is_empty());
+}
+
+#[test]
+fn unconfirmed_step_of_the_clock_expires_no_outcome() {
+    const STEP_MS: u64 = 7 * 86_400_000;
+    let mut model = Model::default();
+    let first = call("one", ABSENT, Change::Merge);
+    model.apply_at(std::slice::from_ref(&first), 5, 10_000);
+    let tag = model.tag("a");
+    let mut retry = |index, elapsed_ms: u64| {
+        let mut batch = CommitBatch {
+            commits: Vec::new(),
+            now_ms: 10_000 + STEP_MS + elapsed_ms,
+            expiry_lag_ms: STEP_MS,
+        };
+        model.apply_batch(&batch, index);
+        batch.commits.push(first.clone());
+        model.apply_batch(&batch, index + 1).remove(0)
+    };
+    assert!(is_duplicate(&retry(6, 50), tag));
+    assert!(!is_duplicate(&retry(8, 5_000), tag), "real time counts");
 }

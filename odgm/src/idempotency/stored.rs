@@ -33,6 +33,7 @@ pub(crate) fn put_outcomes<'w>(
     let space = state.space();
     let mut buckets = BTreeMap::<Bucket, ClassUsage>::new();
     let mut packs = EntryPacks::default();
+    let mut may_pack = true;
     let mut record = Vec::new();
     for write in writes {
         match *write {
@@ -60,7 +61,10 @@ pub(crate) fn put_outcomes<'w>(
                     invocation: invocation.as_bytes(),
                     record: &record,
                 };
-                if is_short_lived && packs.add(state, WindowId::of(class, expires_ms), packed) {
+                if may_pack
+                    && is_short_lived
+                    && packs.add(state, WindowId::of(class, expires_ms), packed)
+                {
                     continue;
                 }
 
@@ -71,6 +75,7 @@ pub(crate) fn put_outcomes<'w>(
                     *has_any = true;
                 }
             }
+            OutcomeWrite::SuspendPacks => may_pack = false,
             OutcomeWrite::SetClock(value) => {
                 state.cached.begin_write().retention.insert((), value);
                 state.packs.expire(value);

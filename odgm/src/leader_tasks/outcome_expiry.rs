@@ -27,22 +27,25 @@ pub(crate) async fn expire_outcomes(partition: &Partition) {
             continue;
         }
         let now_ms = partition.now_ms();
+        let expiry_lag_ms = partition.raft().expiry_lag_ms();
+        let batch = CommitBatch {
+            commits: Vec::new(),
+            now_ms,
+            expiry_lag_ms,
+        };
+        let now_ms = now_ms.saturating_sub(expiry_lag_ms);
         let is_quiet = state.outcome_clock_ms().is_ok_and(|clock_ms| {
             clock_ms != settled_ms && now_ms > clock_ms + NESTED_CALL_RETENTION_MS + CLOCK_STEP_MS
         });
         let is_due = is_quiet || state.due_buckets(now_ms).is_ok_and(|due| !due.is_empty());
-        if is_due && propose_time(partition, now_ms).await && is_quiet {
+        if is_due && propose_time(partition, batch).await && is_quiet {
             settled_ms = now_ms;
         }
     }
 }
 
 /// Proposes an entry without commits. Returns whether it was applied.
-async fn propose_time(partition: &Partition, now_ms: u64) -> bool {
-    let batch = CommitBatch {
-        commits: Vec::new(),
-        now_ms,
-    };
+async fn propose_time(partition: &Partition, batch: CommitBatch) -> bool {
     let entry = SharedOperation::Commits(SharedCommits {
         partitions: vec![PartitionCommits {
             partition: partition.id(),

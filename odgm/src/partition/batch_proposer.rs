@@ -171,7 +171,7 @@ impl Proposer {
         if entry.is_empty() {
             return;
         }
-        let mut builder = EntryBuilder::new(self.group.now_ms());
+        let mut builder = EntryBuilder::new(self.group.now_ms(), self.group.expiry_lag_ms());
         let mut callers = Vec::with_capacity(entry.len());
         let mut permits = Vec::new();
         for submission in entry {

@@ -39,15 +39,17 @@ pub(super) struct EntryBuilder {
     /// For each caller, the index of a partition in the entry, and of the reply in that partition.
     replies: Vec<(usize, ReplyIndex)>,
     now_ms: u64,
+    expiry_lag_ms: u64,
 }
 
 impl EntryBuilder {
     /// An entry without commits. [`CommitBatch`] describes the numbers.
-    pub(crate) fn new(now_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64, expiry_lag_ms: u64) -> Self {
         Self {
             commits: SharedCommits::default(),
             replies: Vec::new(),
             now_ms,
+            expiry_lag_ms,
         }
     }
 
@@ -112,6 +114,7 @@ impl EntryBuilder {
                 batch: CommitBatch {
                     commits: Vec::new(),
                     now_ms: self.now_ms,
+                    expiry_lag_ms: self.expiry_lag_ms,
                 },
                 commands: Vec::new(),
             });
@@ -147,7 +150,7 @@ mod tests {
             object: object.into(),
             ..Commit::default()
         };
-        let mut builder = EntryBuilder::new(0);
+        let mut builder = EntryBuilder::new(0, 0);
         builder.add(Content::Commits(vec![(PartitionId(7), named("a"))]));
         builder.add(Content::Commits(vec![
             (PartitionId(3), named("b")),

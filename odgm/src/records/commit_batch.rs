@@ -12,4 +12,8 @@ pub(crate) struct CommitBatch {
     /// from the log alone.
     #[prost(uint64, tag = "2")]
     pub(crate) now_ms: u64,
+    /// The part of `now_ms` that comes from unconfirmed forward steps of the leader's clock, and by
+    /// which stored outcomes therefore do not age. `Feature::ExpiryLag`.
+    #[prost(uint64, tag = "9")]
+    pub(crate) expiry_lag_ms: u64,
 }

@@ -392,7 +392,11 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
     assert_eq!(half.len(), 16 * MIB, "part of the log's meaning");
     let mut model = Model::default();
     let entry = |model: &Model, commits, bundles: &[usize]| {
-        let batch = CommitBatch { commits, now_ms: 0 };
+        let batch = CommitBatch {
+            commits,
+            now_ms: 0,
+            expiry_lag_ms: 0,
+        };
         let (writes, replies) = model.decide_together(&batch, bundles, 1, 1);
         let unlisted = writes.iter().filter_map(|write| match write {
             StateWrite::AppendEvent(stored) => Some(

@@ -171,6 +171,7 @@ impl StoredCalls {
                 };
                 assert!(self.outcomes.insert(key, record).is_none());
             }
+            OutcomeWrite::SuspendPacks => {}
             OutcomeWrite::SetClock(now_ms) => {
                 self.clock_ms = now_ms;
                 self.outcomes
@@ -299,6 +300,7 @@ impl Model {
             &CommitBatch {
                 commits: commits.to_vec(),
                 now_ms,
+                expiry_lag_ms: 0,
             },
             index,
         )

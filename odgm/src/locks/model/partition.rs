@@ -67,6 +67,7 @@ impl Partition {
         let batch = CommitBatch {
             commits: vec![record],
             now_ms,
+            expiry_lag_ms: 0,
         };
         let mut messages =
             MessageTransaction::new(&NoMessages, PartitionId(1), self.last_index, now_ms);

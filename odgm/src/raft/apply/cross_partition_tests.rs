@@ -48,7 +48,11 @@ fn entry(batches: [Vec<Commit>; 3], together: &[&[(u32, u32)]]) -> SharedCommits
         .zip(batches)
         .map(|(partition, commits)| PartitionCommits {
             partition,
-            batch: CommitBatch { commits, now_ms: 0 },
+            batch: CommitBatch {
+                commits,
+                now_ms: 0,
+                expiry_lag_ms: 0,
+            },
             commands: Vec::new(),
         });
     let cross_partition = together.iter().map(|parts| CrossPartitionCommit {

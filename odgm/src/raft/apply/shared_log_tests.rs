@@ -70,7 +70,11 @@ pub(crate) fn create(
         )];
         PartitionCommits {
             partition: *partition,
-            batch: CommitBatch { commits, now_ms: 0 },
+            batch: CommitBatch {
+                commits,
+                now_ms: 0,
+                expiry_lag_ms: 0,
+            },
             commands: Vec::new(),
         }
     };

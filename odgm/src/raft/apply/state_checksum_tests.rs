@@ -190,6 +190,7 @@ async fn replicas_with_different_histories_have_the_same_checksum() {
         log.push(CommitBatch {
             commits,
             now_ms: 1_000 * index,
+            expiry_lag_ms: 0,
         });
         steady.apply(index, &log[index as usize - 1]).await;
         match rng.random_range(0..12) {
@@ -242,6 +243,7 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             &CommitBatch {
                 commits: vec![kept, deleted],
                 now_ms: 1,
+                expiry_lag_ms: 0,
             },
         )
         .await;
@@ -257,6 +259,7 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             &CommitBatch {
                 commits: vec![delete],
                 now_ms: 2,
+                expiry_lag_ms: 0,
             },
         )
         .await;

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use oprc_types::version::Feature;
+
 use super::handle::Group;
 use crate::catalog::audit_log::AuditLog;
 use crate::idempotency::RetainedOutcomes as _;
@@ -10,6 +12,17 @@ use crate::messaging::Messages;
 use crate::storage::ReplicaState;
 
 impl Group {
+    /// How far the expiry of stored outcomes stays behind [`Self::now_ms`]. Read it after that
+    /// time, so that it includes every step that the time includes.
+    pub(crate) fn expiry_lag_ms(&self) -> u64 {
+        let rpc = self.rpc();
+        if rpc.client().version.get().has(Feature::ExpiryLag) {
+            rpc.clock().unconfirmed_ms()
+        } else {
+            0
+        }
+    }
+
     /// The group's time, in milliseconds since the Unix epoch. On a leader, it is at least that of
     /// every stored clock.
     pub(crate) fn now_ms(&self) -> u64 {

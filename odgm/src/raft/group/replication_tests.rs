@@ -107,6 +107,7 @@ impl Host {
             CommitBatch {
                 commits: vec![commit],
                 now_ms: 0,
+                expiry_lag_ms: 0,
             },
         )
         .into()

@@ -31,6 +31,7 @@ fn cross_partition_commit() -> Command {
         batch: CommitBatch {
             commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
             now_ms: 7,
+            expiry_lag_ms: 0,
         },
         commands: Vec::new(),
     };
@@ -110,7 +111,17 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
     let payloads = [
         EntryPayload::Blank,
         EntryPayload::Membership(Membership::new_with_defaults(voters, [5])),
-        EntryPayload::Normal(commits_to(PartitionId(4), CommitBatch { commits, now_ms: 7 }).into()),
+        EntryPayload::Normal(
+            commits_to(
+                PartitionId(4),
+                CommitBatch {
+                    commits,
+                    now_ms: 7,
+                    expiry_lag_ms: 0,
+                },
+            )
+            .into(),
+        ),
         EntryPayload::Normal(put(node)),
         EntryPayload::Normal(Command::Noop),
         EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {

@@ -28,7 +28,14 @@ fn open(dir: &TestDataDir) -> EntryApplier {
 }
 
 async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<Commit>) {
-    let command = Command::from(commits_to(PARTITION, CommitBatch { commits, now_ms: 0 }));
+    let command = Command::from(commits_to(
+        PARTITION,
+        CommitBatch {
+            commits,
+            now_ms: 0,
+            expiry_lag_ms: 0,
+        },
+    ));
     let entry = RaftEntry {
         log_id: log_id(LogIdRecord { term: 1, index }),
         payload: EntryPayload::Normal(command),

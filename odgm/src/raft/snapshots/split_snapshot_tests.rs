@@ -44,7 +44,14 @@ fn entries() -> Vec<RaftEntry> {
             Change::Merge,
             &[("x", Some("1"))],
         )];
-        normal(commits_to(partition, CommitBatch { commits, now_ms: 0 }))
+        normal(commits_to(
+            partition,
+            CommitBatch {
+                commits,
+                now_ms: 0,
+                expiry_lag_ms: 0,
+            },
+        ))
     };
     let payloads = [
         EntryPayload::Membership(Membership::new_with_defaults(

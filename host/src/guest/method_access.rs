@@ -218,6 +218,10 @@ impl ObjectAccess for MethodAccess {
         self.expiry.set_upgrading(&self.snapshot, is_upgrading);
     }
 
+    fn check_upgrade(&self) -> Result<(), Problem> {
+        self.expiry.check_renames()
+    }
+
     fn begin_authorization(&mut self) {
         self.external.authorization = AuthorizationState::Asking;
     }

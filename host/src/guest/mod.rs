@@ -24,6 +24,7 @@ mod nested_calls;
 mod overtaken_queries;
 mod questions;
 mod reads;
+mod rename_checks;
 mod renames;
 pub(crate) mod runner;
 pub(crate) mod standing_effects;

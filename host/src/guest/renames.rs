@@ -7,13 +7,18 @@
 //!
 //! Unrelated fields often share a trivial value such as 0, and a wrong match would delete a field
 //! that must stay. So a trivial value only matches between entries with the same key.
+//! [`super::rename_checks`] fails the hook if a match, or the lack of one, is uncertain.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
+use oprc_types::catalog::STATE_VERSION_FIELD;
+use oprc_types::error::Problem;
 use oprc_types::id::FieldKey;
 use oprc_types::key_range::{COLLECTION_SEPARATOR, collection_of};
 use serde_json::Value;
+
+use super::rename_checks::{self, End};
 
 /// A waiting step, in the order in which it is searched.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +28,18 @@ pub(super) struct Step {
     entry: String,
     number: u64,
     is_trivial: bool,
+}
+
+impl Step {
+    fn end(&self, key: &FieldKey, at_ms: Option<u64>) -> End {
+        End {
+            key: key.clone(),
+            value_hash: self.value_hash,
+            is_trivial: self.is_trivial,
+            number: self.number,
+            at_ms,
+        }
+    }
 }
 
 /// The steps of an upgrade hook so far. Times are in milliseconds since the Unix epoch.
@@ -38,6 +55,11 @@ pub(super) struct Renames {
     deleted_keys: HashMap<FieldKey, Step>,
     /// The writes of values that were read, with their keys.
     written: BTreeMap<Step, FieldKey>,
+    /// The number of the step that first read a field, by the hash of its key and value.
+    first_reads: HashMap<u64, u64>,
+    /// All deletions and writes that may belong to a rename, by the numbers of their steps.
+    old_ends: BTreeMap<u64, End>,
+    new_ends: BTreeMap<u64, End>,
 }
 
 impl Renames {
@@ -45,6 +67,8 @@ impl Renames {
     pub(super) fn read(&mut self, key: &str, value: &[u8]) {
         let step = self.step(key, value);
         self.read_hashes.insert(step.value_hash);
+        let field_hash = self.hasher.hash_one((key, step.value_hash));
+        self.first_reads.entry(field_hash).or_insert(step.number);
         if let Some(name) = collection_of(key) {
             let entries = self.read_entries.entry(name.to_owned()).or_default();
             entries.insert(key.to_owned(), step);
@@ -53,15 +77,25 @@ impl Renames {
 
     /// Notes a write that is no change of the field's own value. Returns the time that it gets.
     pub(super) fn set(&mut self, key: &FieldKey, value: &[u8]) -> Option<u64> {
+        if key.as_str() == STATE_VERSION_FIELD {
+            return None;
+        }
         let step = self.step(key.as_str(), value);
-        // A hook that takes a value and puts another one under the same key has converted it.
         let own = self.deleted_keys.remove(key);
-        let renamed = take_match(&mut self.deleted, &step);
-        if let Some(at_ms) = renamed.or_else(|| self.deleted.remove(&own?)) {
+        let own = own.filter(|own| self.deleted.contains_key(own));
+        let is_put_back = own.as_ref().map(|own| own.value_hash) == Some(step.value_hash);
+        if !is_put_back && let Some(at_ms) = take_match(&mut self.deleted, &step) {
+            self.new_ends.insert(step.number, step.end(key, at_ms));
             return at_ms;
+        }
+        // A hook that takes a value and puts another one under the same key has converted it.
+        if let Some(own) = own {
+            self.old_ends.remove(&own.number);
+            return self.deleted.remove(&own).flatten();
         }
 
         if self.read_hashes.contains(&step.value_hash) {
+            self.new_ends.insert(step.number, step.end(key, None));
             self.written.insert(step, key.clone());
         }
         None
@@ -96,12 +130,32 @@ impl Renames {
         step: Step,
         at_ms: Option<u64>,
     ) -> Option<FieldKey> {
-        let new_key = take_match(&mut self.written, &step).filter(|new_key| new_key != key);
+        let mut old = step.end(key, at_ms);
+        let field_hash = self.hasher.hash_one((key.as_str(), step.value_hash));
+        old.number = self.first_reads.remove(&field_hash).unwrap_or(step.number);
+        self.old_ends.insert(step.number, old);
+
+        let write = find_match(&self.written, &step);
+        let write = write.and_then(|write| self.written.remove_entry(&write));
+        let write = write.filter(|(_, new_key)| new_key != key);
+        if let Some((write, new_key)) = &write {
+            self.new_ends
+                .insert(write.number, write.end(new_key, at_ms));
+        }
+        let new_key = write.map(|(_, new_key)| new_key);
         if new_key.is_none() {
             self.deleted_keys.insert(key.clone(), step.clone());
             self.deleted.insert(step, at_ms);
         }
         new_key
+    }
+
+    /// Checks the times that have moved or ended, when the hook has returned.
+    ///
+    /// # Errors
+    /// Those of [`rename_checks::check`].
+    pub(super) fn check(&self, is_timed: impl Fn(&FieldKey) -> bool) -> Result<(), Problem> {
+        rename_checks::check(self.old_ends.values(), self.new_ends.values(), is_timed)
     }
 
     fn step(&mut self, key: &str, value: &[u8]) -> Step {
@@ -137,12 +191,17 @@ fn is_trivial(json: &Value) -> bool {
 
 /// Removes the waiting step that belongs to `step`.
 fn take_match<T>(waiting: &mut BTreeMap<Step, T>, step: &Step) -> Option<T> {
+    let found = find_match(waiting, step)?;
+    waiting.remove(&found)
+}
+
+/// The waiting step that belongs to `step`.
+fn find_match<T>(waiting: &BTreeMap<Step, T>, step: &Step) -> Option<Step> {
     if step.is_trivial && step.entry.is_empty() {
         return None;
     }
     let with_any_entry = || first_from(waiting, step, "").filter(|_| !step.is_trivial);
-    let found = with_same_entry(waiting, step).or_else(with_any_entry)?;
-    waiting.remove(&found)
+    with_same_entry(waiting, step).or_else(with_any_entry)
 }
 
 /// The earliest waiting step with the value and the entry key of `step`.
@@ -222,6 +281,8 @@ mod tests {
                 assert_eq!(renames.set(&key("earlier"), value), None);
                 assert_eq!(renames.delete(&key(old), value, Some(5)), None);
                 assert_eq!(renames.set(&key(new), value), None);
+                assert!(renames.check(|_| false).is_err());
+                assert!(renames.check(|_| true).is_ok());
             }
         }
     }
@@ -242,6 +303,45 @@ mod tests {
         }
         let copied = (key("holds/b"), Some(key("seats/b")));
         assert_eq!(moves, [copied, (key("holds/a"), None)]);
+    }
+
+    /// Runs steps such as `get:a` on fields that have `value`. Keys that begin with `t` expire.
+    fn is_certain(value: &str, script: &str) -> bool {
+        let mut renames = Renames::default();
+        for step in script.split(' ') {
+            let (verb, name) = step.split_once(':').unwrap();
+            let at_ms = name.starts_with('t').then_some(5);
+            match verb {
+                "get" => renames.read(name, value.as_bytes()),
+                "set" => drop(renames.set(&key(name), value.as_bytes())),
+                _ => drop(renames.delete(&key(name), value.as_bytes(), at_ms)),
+            }
+        }
+        renames.check(|_| false).is_ok()
+    }
+
+    #[test]
+    fn hook_fails_unless_its_steps_determine_each_time() {
+        for (value, script, expected) in [
+            ("7", "get:t set:x del:t get:p set:y del:p", true),
+            ("7", "get:t1 get:t2 set:x set:y del:t1 del:t2", true),
+            ("7", "get:t get:p set:y set:x del:t del:p", false),
+            ("7", "get:t set:x get:p set:y del:p del:t", false),
+            ("7", "get:t set:x set:y del:t", false),
+            ("2", "get:t del:t set:$state-version", true),
+            ("0", "get:t del:t", true),
+            ("0", "get:t del:t set:t", true),
+            ("0", "get:p set:x del:p get:t del:t", true),
+            ("0", "get:t set:x del:t", false),
+            ("0", "get:t/a get:p/b set:x/b set:y/a del:t/a del:p/b", true),
+            (
+                "0",
+                "get:t/a get:p/a set:x/a set:y/a del:t/a del:p/a",
+                false,
+            ),
+        ] {
+            assert_eq!(is_certain(value, script), expected, "{value}: {script}");
+        }
     }
 
     #[test]

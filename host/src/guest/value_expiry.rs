@@ -53,6 +53,16 @@ impl ValueExpiry {
         self.renames = follows_renames.then(Box::default);
     }
 
+    /// Checks the renames of an upgrade hook that has returned.
+    ///
+    /// # Errors
+    /// `conflict` if it is uncertain which field an expiry time belongs to.
+    pub(super) fn check_renames(&self) -> Result<(), Problem> {
+        let is_timed = |key: &FieldKey| self.use_of(key) == Some(Use::Timed);
+        let renames = self.renames.as_ref();
+        renames.map_or(Ok(()), |renames| renames.check(is_timed))
+    }
+
     /// Notes that the guest has got the value of a field.
     pub(super) fn read(&mut self, key: &str, value: &[u8]) {
         let hash = self.hasher.hash_one(key);

@@ -44,6 +44,35 @@ async fn change_keeps_an_expiry_and_replacement_ends_it(
     }
 }
 
+in_each_language!(upgrade_never_loses_the_expiry_of_a_renamed_zero);
+
+async fn upgrade_never_loses_the_expiry_of_a_renamed_zero(
+    language: Language,
+    components: &Components,
+) {
+    let server = Server::shared(Kind::Embedded).await;
+    let class = Class::deploy(&server, "Order", components.order_1.clone(), "").await;
+    let order = class.object("a");
+    order.invoke("add", json!([0])).await.expect(204);
+    let at_ms = in_hours(1);
+    write_expiring(&order, "total", json!(0), at_ms).await;
+
+    // Only the hook in Rust calls `rename`. The others could as well write a constant.
+    let deployed = class
+        .redeploy_carefully(components.order_2.clone(), "")
+        .await;
+    let key = if matches!(language, Language::Rust) {
+        deployed.ok();
+        "amount"
+    } else {
+        let problem = deployed.expect(409).json().to_string();
+        assert!(problem.contains("the expiring field total"), "{problem}");
+        "total"
+    };
+    order.invoke("add", json!([1])).await.expect(204);
+    assert_eq!(json!(expiry_times(&order).await), json!({ key: at_ms }));
+}
+
 in_each_language!(upgrade_keeps_the_expiry_of_renamed_and_converted_fields);
 
 async fn upgrade_keeps_the_expiry_of_renamed_and_converted_fields(

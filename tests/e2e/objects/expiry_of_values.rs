@@ -158,6 +158,23 @@ fn upgrade_hook_moves_the_expiry_of_a_field_that_it_renames() {
     });
 }
 
+#[test]
+fn upgrade_fails_if_it_is_uncertain_whether_the_hook_renames_an_expiring_field() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let class = Class::deploy(&server, "Order", guests::counter(), "").await;
+        let object = class.object("a");
+        write_expiring(&object, "total", json!(0), in_hours(1)).await;
+
+        class.redeploy(guests::upgrader(), "").await.ok();
+        let refused = object.invoke("add", json!([1])).await.expect(409);
+        let problem = refused.json().to_string();
+        assert!(problem.contains("the expiring field total"), "{problem}");
+        assert!(problem.contains("call `expire` for amount"), "{problem}");
+        assert_eq!(expiring_keys(&object).await, ["total"]);
+    });
+}
+
 /// Returns the number of commits that delete this many expiring fields of one object.
 async fn commits_to_expire(fields: u32) -> u64 {
     let server = Server::start(Kind::Embedded).await;

@@ -47,6 +47,10 @@ pub trait ObjectAccess: Any + Send {
     /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write
     /// too; it commits nothing. And a workflow is not taken to use its state outside a step.
     fn set_upgrading(&mut self, _is_upgrading: bool) {}
+    /// Checks the writes of an upgrade hook that has returned.
+    fn check_upgrade(&self) -> Result<(), Problem> {
+        Ok(())
+    }
 
     /// Begins the run of `authorize`, which may do only what a read-only method may.
     fn begin_authorization(&mut self) {}

@@ -82,6 +82,7 @@ impl StateExport {
         Box::pin(upgrade.call_async(&mut *store, (stored,))).await?;
         let data = store.data_mut();
         data.upgrade_reads = None;
+        data.access.check_upgrade()?;
         record_version(data)?;
         data.access.set_upgrading(false);
         Ok(())

@@ -1,10 +1,13 @@
 //! The fields of an object while it gets a new state version.
 
+use std::time::Duration;
+
 use super::storage::{self, successor};
 use super::stored::Stored;
+use crate::calls::milliseconds;
 use crate::failure::abort;
 use crate::host::fields;
-use crate::value::Value;
+use crate::value::{Value, to_json};
 
 /// The host keeps the state version of an object in this field.
 const VERSION_FIELD: &str = "$state-version";
@@ -64,12 +67,26 @@ impl StoredState {
         }
     }
 
-    /// Gives a field, map or list another name.
+    /// Deletes the field with this key after a delay, or never.
+    pub fn expire(&mut self, key: &str, after: Option<Duration>) {
+        storage::expire(key, after.map(milliseconds));
+    }
+
+    /// Gives a field, map or list another name. Each value keeps its expiry.
     pub fn rename(&mut self, old: &str, new: &str) {
         let entries = storage::starting_with(format!("{old}/"));
-        let entries = entries.map(|entry| (entry.key, entry.value));
-        let whole = fields::get(old).map(|value| (old.to_owned(), value));
-        for (key, value) in whole.into_iter().chain(entries) {
+        if let Some(value) = fields::get(old) {
+            // The host recognizes a rename by its value, which other fields can have too. So the
+            // field moves while it has a unique value. A write after a read keeps the expiry.
+            let placeholder = to_json(old, &format!("$renamed {old} to {new}"));
+            fields::set(old, placeholder.as_bytes());
+            let _ = fields::get(old);
+            fields::delete(old);
+            fields::set(new, placeholder.as_bytes());
+            let _ = fields::get(new);
+            fields::set(new, &value);
+        }
+        for (key, value) in entries.map(|entry| (entry.key, entry.value)) {
             fields::delete(&key);
             fields::set(&format!("{new}{}", &key[old.len()..]), &value);
         }

@@ -113,7 +113,12 @@ class Slots:
 
 
 def started(function: Callable[[], object]) -> threading.Thread:
-    thread = threading.Thread(target=function, daemon=True)
+    """Starts a thread that the interpreter waits for before it exits.
+
+    Python kills a daemon thread that returns from native code during the exit, which aborts the
+    process if that code is Zenoh's. Zenoh's callback threads inherit this flag too.
+    """
+    thread = threading.Thread(target=function, daemon=False)
     thread.start()
     return thread
 

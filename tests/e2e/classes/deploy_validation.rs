@@ -202,12 +202,12 @@ async fn unknown_import(server: Server) {
             "oprc:odgm/fields@9.0.0",
         ),
         (
-            "(import \"oprc:odgm/fields@0.1.1\" (instance (export \"drop-all\" (func))))",
+            "(import \"oprc:odgm/fields@0.1.2\" (instance (export \"drop-all\" (func))))",
             "drop-all",
         ),
         (
-            "(import \"oprc:odgm/magic@0.1.1\" (instance (export \"wand\" (func))))",
-            "oprc:odgm/magic@0.1.1",
+            "(import \"oprc:odgm/magic@0.1.2\" (instance (export \"wand\" (func))))",
+            "oprc:odgm/magic@0.1.2",
         ),
     ] {
         let detail = refused_text(&server, &format!("(component {import} {GO})")).await;
@@ -216,7 +216,7 @@ async fn unknown_import(server: Server) {
 }
 
 async fn import_with_wrong_type(server: Server) {
-    let import = "(import \"oprc:odgm/fields@0.1.1\" (instance (export \"delete\" (func (param \"key\" u32) (result bool)))))";
+    let import = "(import \"oprc:odgm/fields@0.1.2\" (instance (export \"delete\" (func (param \"key\" u32) (result bool)))))";
     let detail = refused_text(&server, &format!("(component {import} {GO})")).await;
     assert!(
         detail.contains("delete") || detail.contains("oprc:odgm/fields"),

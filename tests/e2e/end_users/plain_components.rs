@@ -28,7 +28,7 @@ const RULE: &str = r#"
     (func $authorize (param "user" (option $identity)) (param "method" string) (result bool)
         (canon lift (core func $code "authorize") (memory $memory) (realloc $realloc)))
     (instance $rule (export "identity" (type $identity)) (export "authorize" (func $authorize)))
-    (export "oprc:odgm/authorization@0.1.1" (instance $rule))"#;
+    (export "oprc:odgm/authorization@0.1.2" (instance $rule))"#;
 
 const TYPED: &str = r#"
     (func (export "get") (result u32) (canon lift (core func $code "zero")))
@@ -45,7 +45,7 @@ const GENERIC: &str = r#"
         (result (result (list u8) (error $error)))
         (canon lift (core func $code "invoke") (memory $memory) (realloc $realloc)))
     (instance $handler (export "error" (type $error)) (export "invoke" (func $invoke)))
-    (export "oprc:odgm/handler@0.1.1" (instance $handler))"#;
+    (export "oprc:odgm/handler@0.1.2" (instance $handler))"#;
 
 fn component(methods: &str, declaration: &Value) -> Bytes {
     let section = json!({ "Any": declaration }).to_string();

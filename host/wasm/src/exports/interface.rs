@@ -46,6 +46,7 @@ const LISTED_METHODS_MAX: usize = 50;
 const LATER_IMPORTS: &[(&str, &str, Feature)] = &[
     ("oprc:odgm/objects@", "search", Feature::WordSearch),
     ("oprc:odgm/objects@", "count-search", Feature::WordSearch),
+    ("oprc:odgm/objects@", "query", Feature::ReadSessions),
 ];
 
 /// How the names of supported imports begin. The linker checks names, versions and types. This list
@@ -313,7 +314,7 @@ impl ComponentInterface {
             .hint("export either the handler or functions of your own")),
             (None, None) => Err(invalid("the component exports no callable function")
                 .hint(
-                    "export functions in the world or in an interface of your own, oprc:odgm/handler@0.1.1, or \
+                    "export functions in the world or in an interface of your own, oprc:odgm/handler@0.1.2, or \
                      wasi:http/incoming-handler@0.2.0",
                 )),
         }
@@ -372,7 +373,7 @@ fn is_toolchain_export(name: &str, instance: &ComponentInstance, engine: &Engine
 
 /// Returns the index of `invoke`. The type check rejects another interface of the same name.
 fn find_handler(component: &Component, name: &str) -> Result<ComponentExportIndex, Problem> {
-    let wrong = || wrong_interface(name, "oprc:odgm@0.1.1");
+    let wrong = || wrong_interface(name, "oprc:odgm@0.1.2");
     let found = find_function(component, name, "invoke").filter(|(func, _)| !func.async_());
     let (func, index) = found.ok_or_else(wrong)?;
     let signature = convert_signature("invoke", &func, LoadPurpose::Deployment)?;

@@ -94,11 +94,11 @@ async fn unsupported_imports_are_listed() {
 #[tokio::test]
 async fn imports_of_another_type_or_version_are_named() {
     let detail = rejection_of_text(
-        r#"(component (import "oprc:odgm/fields@0.1.1" (instance (export "get" (func (param "key" u32))))))"#,
+        r#"(component (import "oprc:odgm/fields@0.1.2" (instance (export "get" (func (param "key" u32))))))"#,
     )
     .await;
     assert!(
-        detail.contains("oprc:odgm/fields@0.1.1") && detail.contains("get"),
+        detail.contains("oprc:odgm/fields@0.1.2") && detail.contains("get"),
         "{detail}"
     );
     let detail = rejection_of_text(

@@ -236,7 +236,7 @@ fn link(engine: &Engine, component: &Component) -> Result<InstancePre<GuestData>
 
     let mut linker = Linker::<GuestData>::new(engine);
     linker
-        .instance("oprc:odgm/fields@0.1.1")?
+        .instance("oprc:odgm/fields@0.1.2")?
         .func_wrap("increment", increment)?;
     linker.define_unknown_imports_as_traps(component)?;
     linker.instantiate_pre(component)

@@ -46,7 +46,7 @@ const LISTED_METHODS_MAX: usize = 50;
 const LATER_IMPORTS: &[(&str, &str, Feature)] = &[
     ("oprc:odgm/objects@", "search", Feature::WordSearch),
     ("oprc:odgm/objects@", "count-search", Feature::WordSearch),
-    ("oprc:odgm/objects@", "query", Feature::ReadSessions),
+    ("oprc:odgm/objects@", "run-query", Feature::ReadSessions),
 ];
 
 /// How the names of supported imports begin. The linker checks names, versions and types. This list

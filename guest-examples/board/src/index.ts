@@ -37,7 +37,7 @@ export class Board {
   }
 
   /**
-   * Returns the first 100 boards of the user.
+   * Returns the boards of the user.
    * @public
    * @readonly
    */

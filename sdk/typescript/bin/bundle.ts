@@ -326,7 +326,7 @@ function optionalImports(code: string, hasWorkflows: boolean): string {
   );
   return [
     `\nimport { extendHost } from ${JSON.stringify(sdkModule("host"))};`,
-    ...used.map((name) => `import * as ${name} from "oprc:odgm/${name}@0.1.1";`),
+    ...used.map((name) => `import * as ${name} from "oprc:odgm/${name}@0.1.2";`),
     `extendHost({ ${used.join(", ")} });`,
     // `whenIdle` needs a stream of bytes, which the engine has only if an import has one.
     hasWorkflows ? 'import "wasi:http/types@0.3.0";' : "",
@@ -335,7 +335,7 @@ function optionalImports(code: string, hasWorkflows: boolean): string {
 
 /**
  * Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`,
- * `servesHttp` and `authorizes`.
+ * `servesHttp`, `authorizes` and `queries`.
  */
 export async function bundle(entry: string, classes: ValueClass[], stepTypes?: StepTypes) {
   const options = { entry, classes, prelude: [], nodePackages: new Set<string>() };
@@ -382,5 +382,6 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     usesPromises,
     servesHttp,
     authorizes: sdkModule("authorization") in first.modules,
+    queries: sdkCode.includes('("objects").runQuery('),
   };
 }

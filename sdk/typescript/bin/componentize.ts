@@ -20,7 +20,7 @@ import type { ValueClass } from "./schema.js";
 import { withStackLimit } from "./stack_limit.js";
 import type { StepTypes } from "./steps.js";
 
-/** The files of the SDK's folder `wit` with packages that its worlds import. */
+/** The files of the SDK's folder `wit` with packages that its worlds import, except odgm.wit. */
 const PACKAGES = [
   "cli",
   "clocks",
@@ -28,7 +28,6 @@ const PACKAGES = [
   "http",
   "io",
   "net",
-  "odgm",
   "primitives",
   "random",
   "sockets",
@@ -49,11 +48,25 @@ interface ComponentOptions {
   isDevelopment: boolean;
 }
 
+/** A function that a later version of its package has added. The group is its name. */
+const LATER_FUNCTION = /@since\(.*\)\s+([\w-]+): func[^;]*;/g;
+
+/**
+ * The package `oprc:odgm` without the later functions that the component does not call. The engine
+ * imports all functions of an interface, and each later one needs a newer cluster version.
+ */
+function odgmPackage(queries: boolean): string {
+  return readFileSync(join(SDK_WIT, "odgm.wit"), "utf8").replace(LATER_FUNCTION, (item, name) =>
+    queries && name === "run-query" ? item : "",
+  );
+}
+
 /** Writes the dependencies of the world `oprc:sdk/component` to a folder. */
-function assembleWit(world: string, folder: string, usesPromises: boolean): void {
+function assembleWit(world: string, folder: string, usesPromises: boolean, queries: boolean): void {
   const packages = join(folder, "deps");
   mkdirSync(packages);
   for (const name of PACKAGES) cpSync(join(SDK_WIT, `${name}.wit`), join(packages, `${name}.wit`));
+  writeFileSync(join(packages, "odgm.wit"), odgmPackage(queries));
   // QuickJS runs the jobs of promises only in an `async func`
   const text = usesPromises ? world.replaceAll(": func(", ": async func(") : world;
   writeFileSync(join(packages, "guest.wit"), text);
@@ -131,14 +144,14 @@ export async function buildComponent({
   stepTypes,
   isDevelopment,
 }: ComponentOptions): Promise<Buffer[]> {
-  const { code, table, usesPromises, servesHttp, authorizes } = await bundle(
+  const { code, table, usesPromises, servesHttp, authorizes, queries } = await bundle(
     entry,
     classes,
     stepTypes,
   );
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
-    assembleWit(guestWorld, witPath, usesPromises);
+    assembleWit(guestWorld, witPath, usesPromises, queries);
     writeFileSync(join(witPath, "component.wit"), worldsFor(code, authorizes));
     const methodsWorld = usesPromises ? "async-component" : "component";
     const world = servesHttp ? "http-component" : methodsWorld;

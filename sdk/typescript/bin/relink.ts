@@ -194,7 +194,7 @@ function dropLoader(component: ComponentText): void {
   const indexOf = (name: string) =>
     found(items.join("\n"), new RegExp(`^\\(import "${name}" \\(instance \\(;(\\d+)`, "m"));
   const loader = indexOf(LOADER);
-  const unusedFunction = `(alias export ${indexOf("oprc:odgm/context@0.1.1")} "self" (func))`;
+  const unusedFunction = `(alias export ${indexOf("oprc:odgm/context@0.1.2")} "self" (func))`;
 
   component.items = items.map((item) => {
     if (item.startsWith(`(import "${LOADER}"`)) return "(instance)";

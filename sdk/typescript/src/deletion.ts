@@ -4,8 +4,9 @@ import { runningState } from "./state.js";
 
 /**
  * Deletes this object when the method returns, with its timers, connections and subscriptions.
- * Until then the method can still use the properties; none of their changes is stored. In a
- * workflow, the end of the step counts. An object with workflows remains until they have ended.
+ * Until then the method can still use the properties, and its queries still find the object. No
+ * change of a property is stored. In a workflow, the end of the step counts. An object with
+ * workflows remains until they have ended.
  *
  * `erase` also makes the object's events, task output, timelines and stored results unreadable.
  */

@@ -26,6 +26,7 @@ export type ErrorCode =
   | "trap"
   | "unauthenticated"
   | "unavailable"
+  | "unique-violation"
   | "version-mismatch"
   | "wall-limit"
   | "worker-lost"

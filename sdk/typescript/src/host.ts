@@ -29,8 +29,7 @@ let imports: ProvidedImports = {
   objects: {
     invoke: unavailable,
     call: unavailable,
-    search: unavailable,
-    countSearch: unavailable,
+    runQuery: unavailable,
   },
   tasks: { start() {}, cancel() {}, current: () => undefined },
   workflows: { signal() {}, cancel() {} },

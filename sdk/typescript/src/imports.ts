@@ -21,9 +21,10 @@ export type HostFailure = {
   error?: string | null;
 };
 
+export type Problem = { code: ErrorCode; detail: string };
+
 /** What `invoke` and `call` of {@link Objects} throw. */
-export type InvokeError =
-  { tag: "failed"; val: string } | { tag: "problem"; val: { code: ErrorCode; detail: string } };
+export type InvokeError = { tag: "failed"; val: string } | { tag: "problem"; val: Problem };
 
 /** Times are in milliseconds. */
 export type DueTime = { tag: "now" } | { tag: "delay" | "at"; val: bigint };
@@ -107,42 +108,12 @@ export interface Messages {
   request(to: ObjectRef, method: string, payload: Uint8Array, reply: string, key: string): void;
 }
 
-export type Operator =
-  "equal" | "not-equal" | "less" | "at-most" | "greater" | "at-least" | "prefix" | "has";
-
-export interface Condition {
-  field: string;
-  operator: Operator;
-  /** JSON text. */
-  value: string;
-}
-
-export interface FoundPage {
-  items: { id: string; version: bigint; fields: [string, Uint8Array][]; omitted: string[] }[];
-  next: Option<Uint8Array>;
-}
-
-/** Fields, each with the text whose words it must have. */
-export type Words = [field: string, text: string][];
-
 export interface Objects {
   invoke(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   invokeAsCaller(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
   call(className: string, name: string, payload: Uint8Array): Uint8Array;
-  get(object: ObjectRef, key: string): Option<Uint8Array>;
-  search(
-    className: string,
-    words: Words,
-    query: {
-      conditions: Condition[];
-      order: string;
-      fields: string[];
-      after: Option<Uint8Array>;
-      scan: boolean;
-    },
-    limit: number,
-  ): FoundPage;
-  countSearch(className: string, words: Words, conditions: Condition[], scan: boolean): bigint;
+  /** The request and the result are JSON. Throws a {@link Problem} for a malformed request. */
+  runQuery(className: string, request: string): string;
 }
 
 export interface Tasks {

@@ -5,9 +5,20 @@ import type { FieldList } from "./field_list.js";
 import type { FieldMap } from "./field_map.js";
 import { unreadable } from "./field_text.js";
 import { host } from "./host.js";
-import type { Condition, FoundPage, Operator, Words } from "./imports.js";
-import { isPlainObject, plain, stringify, toText, type Members } from "./json.js";
-import { StateModel } from "./state.js";
+import type { Problem } from "./imports.js";
+import {
+  fromBase64,
+  isPlainObject,
+  parse,
+  plain,
+  stringify,
+  toBase64,
+  toText,
+  type Json,
+  type JsonObject,
+  type Members,
+} from "./json.js";
+import { saveBeforeQuery, StateModel } from "./state.js";
 import { own } from "./values.js";
 
 /** The values that a query can compare. */
@@ -69,8 +80,8 @@ export type Query<T, K extends FieldName<T> = FieldName<T>> = {
   /** Fields to return with each object, up to 32. */
   fields?: readonly K[];
   /**
-   * The maximum number of objects, 1 to 1000; 100 by default. A page can have fewer even if more
-   * follow.
+   * The maximum number of objects, 1 to 10,000. Without a limit, the query returns all matches, and
+   * fails if they exceed 10,000 objects or 8 MiB.
    */
   limit?: number;
   /** `next` of the page before. */
@@ -80,13 +91,18 @@ export type Query<T, K extends FieldName<T> = FieldName<T>> = {
    * in a partition, so it is for a class that stays small.
    */
   scan?: boolean;
+  /**
+   * Lets a transaction commit even if the result has changed in the meantime. That avoids retries,
+   * but the method is then not serializable with this query.
+   */
+  snapshot?: boolean;
 };
 
 /** A page of objects that a query has found. `T` has the requested fields. */
 export type Page<T = unknown> = {
   /**
    * The objects, in the order of the query. A field that an object has not stored yet has its
-   * initial value, as in a method. For a class of another project, it is absent.
+   * initial value, as in a method. An object that is not committed yet has the version 0.
    */
   items: { id: string; version: number; fields: T }[];
   /** Where the next page begins; undefined on the last page. */
@@ -110,15 +126,26 @@ export type Stored<T> = T extends
 
 type Target = string | (new () => unknown);
 
-const OPERATORS: Record<Exclude<keyof Comparison<unknown>, "search">, Operator> = {
-  eq: "equal",
-  ne: "not-equal",
-  lt: "less",
-  lte: "at-most",
-  gt: "greater",
-  gte: "at-least",
-  startsWith: "prefix",
+/** An item in the result of a query. `bytes` has the values that are not exactly JSON. */
+type FoundJson = {
+  id: string;
+  version: number;
+  fields?: JsonObject;
+  bytes?: Record<string, string>;
+};
+type PageJson = { items: FoundJson[]; next: string | null };
+
+/** The name of each operator in a request. */
+const OPERATORS: Record<keyof Comparison<unknown>, string> = {
+  eq: "eq",
+  ne: "ne",
+  lt: "lt",
+  lte: "lte",
+  gt: "gt",
+  gte: "gte",
+  startsWith: "starts_with",
   has: "has",
+  search: "search",
 };
 const SIGNS = { asc: "", desc: "-" };
 
@@ -151,12 +178,14 @@ export function find<T = Record<string, unknown>>(
  * The class needs a fitting `[[class.index]]` in its manifest. Without it, or with a field that the
  * class does not declare, the query ends the call with an error that has the lines to add.
  *
- * To read all pages:
+ * The query sees the changes that the running method or transaction has made so far.
+ *
+ * Without a `limit`, the result has all matches. To read many objects in pages:
  *
  * ```ts
  * let after: Uint8Array | undefined;
  * do {
- *   const page: Page = find(Order, { where: { status: "open" }, after });
+ *   const page: Page = find(Order, { where: { status: "open" }, limit: 100, after });
  *   for (const order of page.items) console.log(order.id);
  *   after = page.next;
  * } while (after);
@@ -167,81 +196,119 @@ export function find<T, K extends FieldName<T> = never>(
   query?: Query<NoInfer<T>, K>,
 ): Page<Pick<T, K>>;
 export function find(target: Target, query: object = {}): Page<unknown> {
-  const {
-    where = {},
-    order = {},
-    fields = [],
-    limit = 100,
-    after,
-    scan = false,
-    ...others
-  } = query as Query<Members>;
-  refuseOptions(others);
+  const { order = {}, fields = [], limit, after, ...selection } = query as Query<Members>;
+  const request = requestOf(selection);
+  const keys = [...new Set(fields)];
+  request.order = orderOf(order);
+  request.fields = keys;
+  if (limit != null) request.limit = limitOf(limit);
+  if (after?.length) request.after = cursorText(after);
+
   const [name, model] = resolve(target);
-  const { conditions, words } = conditionsOf(where);
-  const page = host("objects").search(
-    name,
-    words,
-    { conditions, order: orderOf(order), fields: [...fields], after, scan },
-    limit,
-  );
-
-  const items = page.items.map((found) => ({
+  const text = send(name, request);
+  const page: PageJson = JSON.parse(text);
+  // `JSON.parse` is fast, but rounds long integers. Few pages need the exact parser.
+  let exactPage: PageJson | undefined;
+  const items = page.items.map((found, index) => ({
     id: found.id,
-    version: Number(found.version),
-    fields: valuesOf(name, model, fields, found),
+    version: found.version,
+    fields: valuesOf(name, model, keys, found, (key) => {
+      exactPage ??= parse(text) as PageJson;
+      return stringify(exactPage.items[index].fields![key]);
+    }),
   }));
-  return { items, next: page.next ?? undefined };
-}
-
-/** The values of the fields with these `keys` in an object of the class `name`. */
-function valuesOf(
-  name: string,
-  model: StateModel,
-  keys: readonly string[],
-  { id, fields, omitted }: FoundPage["items"][number],
-): Members {
-  const initial = (key: string) => own(new model.Class() as Members, key);
-  const values: Members = {};
-  for (let index = 0; index < keys.length; index++) {
-    const key = keys[index];
-    const stored = omitted.includes(key)
-      ? host("objects").get({ class: name, id }, key)
-      : fields.find((field) => field[0] === key)?.[1];
-    if (stored) {
-      const text = toText(stored);
-      try {
-        // A member that was added after a value was stored comes from the initial value.
-        values[key] = model.typeOf(key).parse(text, () => initial(key));
-      } catch (error) {
-        throw unreadable(`${key} of ${name}/${id}`, text, error);
-      }
-    } else if (model.valueNames.includes(key)) {
-      const value = initial(key);
-      if (value === undefined) continue;
-      const isComputed = model.schema.computed?.includes(key);
-      if (isComputed && !EMPTY.includes(model.typeOf(key).stringify(value))) {
-        throw new ValueError(
-          `${name}/${id} has not stored ${key} yet, whose initial value only the object can ` +
-            `compute; run \`oprc class upgrade ${name}\``,
-        );
-      }
-      values[key] = value;
-    }
-  }
-  return values;
+  return { items, next: page.next ? cursorBytes(page.next) : undefined };
 }
 
 /** Counts all objects that {@link find} finds: `count(Order, { where: { paid: false } })`. */
 export function count<T = Record<string, unknown>>(
   target: string | (new () => T),
-  { where, scan = false, ...others }: Pick<Query<NoInfer<T>>, "where" | "scan"> = {},
+  query: Pick<Query<NoInfer<T>>, "where" | "scan" | "snapshot"> = {},
 ): number {
-  refuseOptions(others);
-  const [name] = resolve(target);
-  const { conditions, words } = conditionsOf(where ?? {});
-  return Number(host("objects").countSearch(name, words, conditions, scan));
+  const request = { ...requestOf(query as Query<Members>), count: true };
+  return JSON.parse(send(resolve(target)[0], request)).count;
 }
+
+/** Returns the JSON text of the result. */
+function send(className: string, request: JsonObject): string {
+  const text = stringify(request);
+  saveBeforeQuery();
+  try {
+    return host("objects").runQuery(className, text);
+  } catch (thrown) {
+    const problem = ((thrown as Members | undefined)?.payload ?? thrown) as Problem | undefined;
+    if (problem?.code !== "invalid") throw thrown;
+    return host("context").abort("misuse", problem.detail, "");
+  }
+}
+
+/**
+ * The values of the fields with these `keys` in an object of the class `name`. `exactText` returns
+ * the JSON text of a member of `fields`.
+ */
+function valuesOf(
+  name: string,
+  model: StateModel,
+  keys: readonly string[],
+  { id, fields = {}, bytes }: FoundJson,
+  exactText: (key: string) => string,
+): Members {
+  const fromText = (key: string, text: string) => {
+    try {
+      // A member that was added after a value was stored comes from the initial value.
+      return model.typeOf(key).parse(text, () => initialValue(model, key));
+    } catch (error) {
+      throw unreadable(`${key} of ${name}/${id}`, text, error);
+    }
+  };
+
+  const values: Members = {};
+  for (let index = 0; index < keys.length; index++) {
+    const key = keys[index];
+    if (Object.hasOwn(fields, key)) {
+      try {
+        values[key] = model.typeOf(key).fromCommonJson(fields[key]);
+      } catch {
+        values[key] = fromText(key, exactText(key));
+      }
+    } else if (bytes && Object.hasOwn(bytes, key)) {
+      values[key] = fromText(key, toText(fromBase64(bytes[key])));
+    } else if (model.valueNames.includes(key)) {
+      const value = undeclaredDefault(name, id, model, key);
+      if (value !== undefined) values[key] = value;
+    }
+  }
+  return values;
+}
+
+const initialValue = (model: StateModel, key: string) => own(new model.Class() as Members, key);
+
+/**
+ * The value of a missing field that the host could not fill in: the schema has no constant for it,
+ * as in a class with a constructor. Throws if only the object can compute the value.
+ */
+function undeclaredDefault(name: string, id: string, model: StateModel, key: string): unknown {
+  const value = initialValue(model, key);
+  const isComputed = value !== undefined && model.schema.computed?.includes(key);
+  if (isComputed && !EMPTY.includes(model.typeOf(key).stringify(value))) {
+    throw new ValueError(
+      `${name}/${id} has not stored ${key} yet, whose initial value only the object can ` +
+        `compute; run \`oprc class upgrade ${name}\``,
+    );
+  }
+  return value;
+}
+
+/** In a request and a result, a cursor is base64url without padding. */
+function cursorText(cursor: unknown): string {
+  if (!(cursor instanceof Uint8Array)) {
+    refuse(`after is ${shown(cursor)}; pass \`next\` of the page before`);
+  }
+  return toBase64(cursor).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+}
+
+const cursorBytes = (text: string): Uint8Array =>
+  fromBase64(text.replaceAll("-", "+").replaceAll("_", "/"));
 
 /** The name under which a class is deployed, and the types of its fields. */
 function resolve(target: Target): [string, StateModel] {
@@ -260,50 +327,65 @@ function resolve(target: Target): [string, StateModel] {
   return [running?.class ?? name, model];
 }
 
-function conditionsOf(where: unknown): { conditions: Condition[]; words: Words } {
+/** The members of a request that `find` and `count` have in common. */
+function requestOf({ where = {}, scan, snapshot, ...others }: Query<Members>): JsonObject {
+  refuseOptions(others);
+  return {
+    where: conditionsOf(where),
+    ...(scan && { scan: true }),
+    ...(snapshot && { snapshot: true }),
+  };
+}
+
+function conditionsOf(where: unknown): JsonObject {
   if (!isPlainObject(where)) {
     refuse(
       `where is ${stringify(plain(where))}; write an object, such as { status: "open", tags: { has: "red" } }`,
     );
   }
 
-  const conditions: Condition[] = [];
-  const words: Words = [];
-  for (const [field, wanted] of Object.entries(where)) {
+  const conditions = Object.entries(where).map(([field, wanted]) => {
     const comparisons = Object.entries(isPlainObject(wanted) ? wanted : { eq: wanted });
     if (comparisons.length === 0) refuse(`the condition for ${field} is empty`);
-    for (const [name, value] of comparisons) {
-      if (name !== "search") conditions.push(conditionOf(field, name, value));
-      else if (typeof value === "string") words.push([field, value]);
-      else refuse(`the search in ${field} is ${shown(value)}; pass a text, or "" for all objects`);
-    }
-  }
-  return { conditions, words };
+    const operands = comparisons.map(([name, value]) => comparisonOf(field, name, value));
+    return [field, Object.fromEntries(operands)];
+  });
+  return Object.fromEntries(conditions);
 }
 
-function conditionOf(field: string, name: string, value: unknown): Condition {
+function comparisonOf(field: string, name: string, value: unknown): [string, Json] {
   const operator = own(OPERATORS, name);
   if (!operator) {
-    const known = [...Object.keys(OPERATORS), "search"].join(", ");
+    const known = Object.keys(OPERATORS).join(", ");
     refuse(`${field}: ${name} is not one of ${known}; for a member, write "${field}#/${name}"`);
+  }
+  if (name === "search" && typeof value !== "string") {
+    refuse(`the search in ${field} is ${shown(value)}; pass a text, or "" for all objects`);
   }
   // Skipping the condition, or taking it for `null`, would find objects that it should exclude.
   if (value === undefined) {
     refuse(`the condition for ${field} is undefined; leave it out, or write null for no value`);
   }
-  return { field, operator, value: stringify(named(field, () => plain(value))) };
+  return [operator, named(field, () => plain(value))];
 }
 
-function orderOf(order: unknown): string {
+/** JSON would turn NaN into `null`. The host checks the range. */
+function limitOf(limit: number): number {
+  if (!Number.isInteger(limit)) {
+    refuse(`limit is ${shown(limit)}; pass a whole number, or leave it out for all matches`);
+  }
+  return limit;
+}
+
+function orderOf(order: unknown): string[] {
   if (!isPlainObject(order)) {
     refuse(`order is ${shown(order)}; write an object, such as { due: "desc" }`);
   }
-  const fields = Object.entries(order).map(([field, direction]) => {
+  return Object.entries(order).map(([field, direction]) => {
     const sign = own(SIGNS, String(direction));
     if (sign === undefined) refuse(`the order of ${field} must be "asc" or "desc"`);
     return sign + field;
   });
-  return fields.join(",");
 }
 
 /** The build does not check types, and a misspelt `where` must not find all objects. */

@@ -60,6 +60,8 @@ const VERSION_FIELD = "$state-version";
  * renaming of one field would take longer the more entries an object has.
  */
 const CHECKED_ENTRIES = 100;
+/** The length of the longest string that a schema, whose size is limited, has as a `default`. */
+const DEFAULT_LENGTH_MAX = 1000;
 const LAST_CHARACTER = "\u{10ffff}";
 
 /** The state of the running method. */
@@ -78,6 +80,9 @@ export const runningState = (): ObjectState | undefined => running;
  * the method fails.
  */
 export const saveBeforeEffect = (): void => running?.save(false);
+
+/** The host adds the turn's uncommitted writes to the result of a query, so it must have them. */
+export const saveBeforeQuery: () => void = saveBeforeEffect;
 
 /** Ends a part of a workflow: a step, or the code between two. */
 export const finishChanges = (): void => running?.finish();
@@ -164,18 +169,21 @@ export class StateModel {
 
   /**
    * The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees
-   * which new members have one.
+   * which new members have one, and the host fills in the fields that a found object lacks, unless
+   * `computed` lists them.
    */
   describe(): { version: number; schema: string } {
     const instance = orUndefined(() => new this.Class() as Members);
     const tagged = this.codec.withTags(this.schema) as { properties: Record<string, JsonObject> };
     const properties = Object.entries(tagged.properties).map(([name, schema]) => {
       const initial =
-        instance && orUndefined(() => parse(this.typeOf(name).stringify(instance[name])));
-      return [
-        name,
-        typeof initial === "object" && initial !== null ? { ...schema, default: initial } : schema,
-      ];
+        instance?.[name] === undefined
+          ? undefined
+          : orUndefined(() => parse(this.typeOf(name).stringify(instance[name])));
+      const isDeclared =
+        (typeof initial === "object" && initial !== null) ||
+        (isDeclarableScalar(initial) && !this.schema.computed?.includes(name));
+      return [name, isDeclared ? { ...schema, default: initial! } : schema];
     });
     return {
       version: this.version,
@@ -244,6 +252,12 @@ class UpgradedFields extends FieldMap<unknown> {
     return this;
   }
 }
+
+/** The host rejects a schema with a lone surrogate. */
+const isDeclarableScalar = (json: unknown): boolean =>
+  typeof json === "string"
+    ? json.length <= DEFAULT_LENGTH_MAX && json.isWellFormed()
+    : json !== undefined;
 
 /** An initial value can need an object, as `context.self` does. A deployment has none. */
 function orUndefined<T>(compute: () => T): T | undefined {

@@ -45,6 +45,8 @@ export interface FieldCodec extends TextCodec {
   load(text: string, initial?: () => unknown): Loaded;
   /** Reads an array of values at once. Undefined if one of them is uncommon or invalid. */
   loadAll(text: string): Loaded[] | undefined;
+  /** Converts, and may change, a result of `JSON.parse`. Throws if it is uncommon or invalid. */
+  fromCommonJson(json: unknown): unknown;
 }
 
 /**
@@ -62,6 +64,7 @@ const untaggedJson = jsonPass({ allowsTags: false });
 /** `general` reads a text for which the pass `read` has thrown. */
 function loading(read: Pass, comparer: Comparer, general: TextCodec["parse"]) {
   return {
+    fromCommonJson: (json: unknown) => read(json, 0),
     load(text: string, initial?: () => unknown) {
       try {
         return loaded(read(JSON.parse(text), 0), comparer);

@@ -2,9 +2,7 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { setHost } from "../src/host.js";
-import type { FoundPage } from "../src/imports.js";
 import { count, FieldList, FieldMap, find, type Page } from "../src/index.js";
-import { toBytes } from "../src/json.js";
 import { setModels } from "../src/query.js";
 import { StateModel } from "../src/state.js";
 
@@ -25,14 +23,19 @@ class Board {
   }
 }
 
-let calls: unknown[][];
-let answer: FoundPage;
+let calls: [className: string, request: string][];
+/** The result of `objects.run-query`, or its problem. */
+let answer: string | Error;
+let model: StateModel;
+
+/** A result with one object, which has these JSON members besides its id and version. */
+const pageWith = (members: string) => `{"items":[{"id":"b","version":3,${members}}],"next":null}`;
 
 beforeEach(() => {
   calls = [];
-  answer = { items: [], next: null };
-  const model = new StateModel(Board, {
-    computed: ["serial", "size"],
+  answer = '{"items":[],"next":null}';
+  model = new StateModel(Board, {
+    computed: ["serial", "size", "owner"],
     properties: {
       title: { type: "string" },
       limit: { type: "number" },
@@ -40,6 +43,7 @@ beforeEach(() => {
       size: { type: "number" },
       balance: { type: "integer", format: "bigint" },
       due: { anyOf: [{ type: "string" }, { type: "string", format: "date-time" }] },
+      owner: { anyOf: [{ type: "null", format: "undefined" }, { type: "object" }] },
     },
   });
   setModels(new Map([["Board", model]]));
@@ -51,14 +55,10 @@ beforeEach(() => {
       },
     },
     objects: {
-      search(...args) {
+      runQuery(...args) {
         calls.push(args);
+        if (answer instanceof Error) throw answer;
         return answer;
-      },
-      get: ({ id }, key) => toBytes(`"the large ${key} of ${id}"`),
-      countSearch(...args) {
-        calls.push(args);
-        return 7n;
       },
     },
   });
@@ -77,53 +77,74 @@ test("conditions reach the host as values", () => {
     limit: 9,
   });
   assert.deepEqual(page, { items: [], next: undefined });
-  assert.equal(count(Board, { where, scan: true }), 7);
+  answer = '{"count":7}';
+  assert.equal(count(Board, { where, scan: true, snapshot: true }), 7);
 
-  const conditions = [
-    { field: "title", operator: "equal", value: '"null"' },
-    { field: "members", operator: "has", value: '"ann"' },
-    { field: "balance", operator: "greater", value: "1180591620717411303424" },
-    { field: "owner#/name", operator: "equal", value: "null" },
-  ];
-  const words = [["members", "be"]];
+  const conditions =
+    '"where":{"title":{"eq":"null"},"members":{"has":"ann","search":"be"},' +
+    '"balance":{"gt":1180591620717411303424},"owner#/name":{"eq":null}}';
   assert.deepEqual(calls, [
-    [
-      "DeployedBoard",
-      words,
-      { conditions, order: "-balance,size", fields: [], after: undefined, scan: false },
-      9,
-    ],
-    ["DeployedBoard", words, conditions, true],
+    ["DeployedBoard", `{${conditions},"order":["-balance","size"],"fields":[],"limit":9}`],
+    ["DeployedBoard", `{${conditions},"scan":true,"snapshot":true,"count":true}`],
   ]);
 });
 
+test("a query has no limit of its own, and its cursor is bytes", () => {
+  answer = '{"items":[],"next":"-_8"}';
+  const { next } = find(Board);
+  assert.deepEqual(next, Uint8Array.of(251, 255));
+  find(Board, { where: { title: { startsWith: "A" } }, after: next });
+  assert.deepEqual(
+    calls.map(([, request]) => JSON.parse(request)),
+    [
+      { where: {}, order: [], fields: [] },
+      { where: { title: { starts_with: "A" } }, order: [], fields: [], after: "-_8" },
+    ],
+  );
+});
+
 test("found fields have their declared types", () => {
-  const stored: [string, Uint8Array][] = [
-    ["size", toBytes("1000000000000000000")],
-    ["balance", toBytes("5")],
-    ["due", toBytes('{"$type":"date-time","$value":"1970-01-01T00:00:00.000Z"}')],
-  ];
-  answer = {
-    items: [{ id: "b", version: 3n, fields: stored, omitted: [] }],
-    next: Uint8Array.of(7),
-  };
+  const due = '{"$type":"date-time","$value":"1970-01-01T00:00:00.000Z"}';
+  answer = pageWith(`"fields":{"size":1000000000000000000,"balance":5,"due":${due}}`);
   const query = { fields: ["size", "balance", "due"] } as const;
   const fields = { size: 1e18, balance: 5n, due: new Date(0) };
 
-  assert.deepEqual(find(Board, query), {
-    items: [{ id: "b", version: 3, fields }],
-    next: answer.next,
-  });
+  assert.deepEqual(find(Board, query).items, [{ id: "b", version: 3, fields }]);
   assert.deepEqual(find<Board>("Board", query).items[0].fields, fields);
   assert.deepEqual(find("Foreign", query).items[0].fields, { ...fields, balance: 5 });
 });
 
-test("a requested field is there even if the page lacks it", () => {
-  answer = { items: [{ id: "b", version: 3n, fields: [], omitted: ["title"] }], next: null };
-  const { items } = find(Board, { fields: ["title", "limit", "size"] });
-  const fields: { title: string; limit: number; size: number } = items[0].fields;
-  assert.deepEqual(fields, { title: "the large title of b", limit: 14, size: 0 });
+test("found values are exact, also those that arrive as bytes", () => {
+  const query = { fields: ["balance", "size", "title"] } as const;
+  answer = pageWith(
+    `"fields":{"balance":${2n ** 70n + 1n},"size":-0.0},"bytes":{"title":"${btoa(' "a"\n')}"}`,
+  );
+  assert.deepEqual(find(Board, query).items[0].fields, {
+    balance: 2n ** 70n + 1n,
+    size: -0,
+    title: "a",
+  });
+  answer = pageWith('"fields":{"title":5}');
+  assert.throws(() => find(Board, query), /the field title of DeployedBoard\/b.*it has 5/);
+});
+
+test("the schema declares constant initial values, and no computed ones", () => {
+  const { properties } = JSON.parse(model.describe().schema);
+  const defaults = Object.keys(properties).flatMap((name) =>
+    "default" in properties[name] ? [[name, properties[name].default]] : [],
+  );
+  assert.deepEqual(Object.fromEntries(defaults), { title: "", limit: 14, balance: 0, due: "" });
+});
+
+test("a missing field asks for an upgrade only if the object must compute it", () => {
+  answer = pageWith('"fields":{}');
+  assert.deepEqual(find(Board, { fields: ["size", "owner"] }).items[0].fields, { size: 0 });
   assert.throws(() => find(Board, { fields: ["serial"] }), /oprc class upgrade DeployedBoard/);
+});
+
+test("a request that the host refuses ends the call", () => {
+  answer = Object.assign(new Error(), { payload: { code: "invalid", detail: "a bad cursor" } });
+  assert.throws(() => find(Board), /a bad cursor/);
 });
 
 test("a malformed query does not reach the host", () => {
@@ -135,6 +156,8 @@ test("a malformed query does not reach the host", () => {
     [{ where: ["title=a"] }, /write an object/],
     [{ order: { title: "down" } }, /"asc" or "desc"/],
     [{ title: "a" }, /no option title/],
+    [{ limit: NaN }, /pass a whole number/],
+    [{ after: "abc" }, /pass `next`/],
   ] as const) {
     assert.throws(() => find(Board, query as never), message);
   }

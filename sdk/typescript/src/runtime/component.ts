@@ -1,6 +1,6 @@
 import { complete, failIfUnhandled, whenIdle } from "oprc-sdk:mode";
-import * as context from "oprc:odgm/context@0.1.1";
-import * as fields from "oprc:odgm/fields@0.1.1";
+import * as context from "oprc:odgm/context@0.1.2";
+import * as fields from "oprc:odgm/fields@0.1.2";
 import * as config from "wasi:config/store@0.2.0-rc.1";
 
 import { setDeclaration } from "../calls.js";

@@ -1,12 +1,12 @@
 // The modules and globals that a component gets from componentize-qjs and from the bundler. The
 // folder `wit` defines the interfaces.
 
-declare module "oprc:odgm/context@0.1.1" {
+declare module "oprc:odgm/context@0.1.2" {
   const context: import("../imports.js").Context;
   export = context;
 }
 
-declare module "oprc:odgm/fields@0.1.1" {
+declare module "oprc:odgm/fields@0.1.2" {
   const fields: import("../imports.js").Fields;
   export = fields;
 }

@@ -1,14 +1,61 @@
-import { count, find } from "oprc-sdk";
+import { CallError, count, find, remote } from "oprc-sdk";
 
 export class Board {
   members = new Set<string>();
   budget = 0n;
   due: Date | string = "never";
+  slug: string | null = null;
+  seats = 14;
+  notes = "";
+  origin = { serial: Math.random() };
 
   plan(members: string[], budget: bigint, due: Date) {
     this.members = new Set(members);
     this.budget = budget;
     this.due = due;
+  }
+
+  rename(slug: string) {
+    this.slug = slug;
+  }
+
+  /** Returns whether the other board has got the name. */
+  renameOther(id: string, slug: string) {
+    try {
+      remote<Board>("Board", id).rename(slug);
+      return true;
+    } catch (error) {
+      if (error instanceof CallError && error.code === "unique-violation") return false;
+      throw error;
+    }
+  }
+
+  /** Returns the number of the user's boards, and the length of the notes of each one. */
+  join(user: string, notesLength: number) {
+    this.members.add(user);
+    const where = { members: { has: user } };
+    const total = count(Board, { where, snapshot: true });
+    this.notes = "x".repeat(notesLength);
+    const { items } = find(Board, { where, order: { budget: "asc" }, fields: ["notes"] });
+    return { total, lengths: items.map(({ fields }) => fields.notes.length) };
+  }
+
+  /** @readonly */
+  pageSizes(user: string, limit: number) {
+    const where = { members: { has: user } };
+    const sizes = [];
+    let after: Uint8Array | undefined;
+    do {
+      const page = find(Board, { where, order: { budget: "asc" }, limit, after });
+      sizes.push(page.items.length);
+      after = page.next;
+    } while (after);
+    return sizes;
+  }
+
+  /** @readonly */
+  valueOfSlug(slug: string, field: "seats" | "origin") {
+    return find(Board, { where: { slug }, fields: [field] }).items[0].fields[field];
   }
 
   /** @readonly */

@@ -5,6 +5,7 @@ import { resolve } from "node:path";
 
 import { expect, test, vi } from "vitest";
 
+import { bundle } from "../vendor/oprc-sdk/target/bin/bundle.js";
 import { forgetSources } from "../vendor/oprc-sdk/target/bin/compiler.js";
 import { readDeclaration } from "../vendor/oprc-sdk/target/bin/declaration.js";
 import { publishedSchema } from "../vendor/oprc-sdk/target/bin/published_schema.js";
@@ -263,4 +264,12 @@ test("a schema spells out the JSON of each type", () => {
   };
   const methods = Object.keys(schemas).map((type, index) => `get${index}<T>(): ${type} {}`);
   expect(published(methods.join("\n")).map(({ result }) => result)).toEqual(Object.values(schemas));
+});
+
+test.each([
+  ["remote", false],
+  ["count", true],
+  ["find", true],
+])("the component of a project that uses %s imports run-query: %s", async (name, queries) => {
+  expect(await bundle(`export { ${name} } from "oprc-sdk";`, [])).toMatchObject({ queries });
 });

@@ -116,6 +116,35 @@ test("queries take values, and are checked against the state", async () => {
   await expect(board().countEqual("members", "ann")).rejects.toThrow("members is a list");
 });
 
+test("a query sees the method's own writes, and returns all matches", async () => {
+  const board = () => server.object<Board>("Board");
+  expect(await board().join("eve", 70_000)).toEqual({ total: 1, lengths: [70_000] });
+  await Promise.all(Array.from({ length: 100 }, () => board().plan(["eve"], 1n, at)));
+
+  const { total, lengths } = await board().join("eve", 1);
+  expect([total, lengths.length]).toEqual([102, 102]);
+  expect(await board().pageSizes("eve", 40)).toEqual([40, 40, 22]);
+  await expect(board().pageSizes("eve", 0)).rejects.toMatchObject({ code: "invalid" });
+});
+
+test("a found object has the constant initial values of its missing fields", async () => {
+  const board = server.object<Board>("Board", "sparse");
+  await board.rename("sparse");
+  for (const field of ["seats", "origin"]) {
+    const url = `${server.url}/api/v1/classes/Board/objects/sparse/fields/${field}`;
+    expect((await fetch(url, { method: "DELETE" })).ok).toBe(true);
+  }
+  expect(await board.valueOfSlug("sparse", "seats")).toBe(14);
+  await expect(board.valueOfSlug("sparse", "origin")).rejects.toThrow("oprc class upgrade Board");
+});
+
+test("a method can handle the violation of a unique index", async () => {
+  const board = server.object<Board>("Board");
+  expect(await board.renameOther("first", "roadmap")).toBe(true);
+  expect(await board.renameOther("second", "roadmap")).toBe(false);
+  await expect(board.rename("roadmap")).rejects.toMatchObject({ code: "unique-violation" });
+});
+
 test("methods can be inherited, and parameters optional", async () => {
   expect([await stock().add(), await stock().add(5)]).toEqual([1, 5]);
   expect([await shop().größe_2(), await shop().größe_2(7, 8)]).toEqual([0, 2]);

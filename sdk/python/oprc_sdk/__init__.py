@@ -25,7 +25,7 @@ from .access import Access, VisitorAccess, public
 from .calls import cancel_timer, delete_object, expire, functions, message, remote, timer
 from .classes import atomic, raises, readonly
 from .context import Context, User, config, context, emit
-from .errors import CallError, Cancelled, MethodError
+from .errors import CallError, Cancelled, MethodError, UniqueViolation
 from .external_calls import external
 from .field_list import FieldList
 from .field_map import FieldMap
@@ -53,6 +53,7 @@ __all__ = [
     "RunningTask",
     "Step",
     "Transient",
+    "UniqueViolation",
     "User",
     "VisitorAccess",
     "Workflow",

@@ -25,7 +25,7 @@ from typing import Any
 
 from . import development, hash_seed, host, immortal, json_text, packages
 from .access import check_access, has_authorize
-from .callees import called_classes
+from .callees import called_classes, may_query
 from .classes import exported_methods, marks_of, with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of
 from .environment import unreadable_for
@@ -56,8 +56,8 @@ package oprc:sdk;
 /// A class, with everything that the SDK imports.
 world component {
     $guest
-    include oprc:odgm/imports@0.1.1;
-    include oprc:odgm/declared-state@0.1.1;
+    include oprc:odgm/imports@0.1.2;
+    include oprc:odgm/declared-state@0.1.2;
     import oprc:primitives/crypto@0.1.0;
     import wasi:clocks/monotonic-clock@0.2.1;
     import wasi:config/store@0.2.0-rc.1;
@@ -74,11 +74,10 @@ _SOCKETS_WIT = """
     import wasi:sockets/tcp-create-socket@0.2.1;
 """
 _HANDLER_WIT = "export wasi:http/incoming-handler@0.2.1;"
-_AUTHORIZATION_WIT = "include oprc:odgm/authorizing@0.1.1;"
+_AUTHORIZATION_WIT = "include oprc:odgm/authorizing@0.1.2;"
 
-# The files in `wit`, each after those that it uses.
+# The files in `wit` besides odgm.wit, each after those that it uses.
 _PACKAGES = [
-    "odgm.wit",
     "config.wit",
     "io.wit",
     "clocks.wit",
@@ -89,12 +88,14 @@ _PACKAGES = [
 ]
 # Names of modules. Other packages have interfaces `store` and `types` too.
 _MODULES = {
-    "oprc:odgm/types@0.1.1": "types",
+    "oprc:odgm/types@0.1.2": "types",
     "oprc:primitives/types@0.1.0": "primitives_types",
     "wasi:config/store@0.2.0-rc.1": "config_store",
     "wasi:http/outgoing-handler@0.2.1": "http_handler",
     "wasi:http/types@0.2.1": "http_types",
 }
+# A function that a later version of its package has added. The group is its name.
+_LATER_FUNCTION = re.compile(r"(?:^ *///.*\n)* *@since\(.*\)\s+([\w-]+): func[^;]*;", re.MULTILINE)
 # The server accepts no larger component.
 _COMPONENT_BYTES_MAX = 64 << 20
 
@@ -108,6 +109,18 @@ def _package_text(name: str) -> str:
     """
     text = (Path(__file__).parent / "wit" / name).read_text(encoding="utf-8")
     return text.replace("@0.2.12", "@0.2.1")
+
+
+def odgm_text(has_queries: bool) -> str:
+    """Returns the package `oprc:odgm` without the later functions that the component does not call.
+
+    componentize-py imports all functions of an interface, and each later one needs a newer cluster
+    version.
+    """
+    return _LATER_FUNCTION.sub(
+        lambda item: item[0] if has_queries and item[1] == "run-query" else "",
+        _package_text("odgm.wit"),
+    )
 
 
 def failure_message(output: str) -> str:
@@ -164,6 +177,7 @@ def _write_wit(
     has_handler: bool,
     has_sockets: bool,
     has_authorization: bool,
+    has_queries: bool,
 ) -> list[str | Path]:
     """Writes the WIT into `folder`.
 
@@ -174,7 +188,7 @@ def _write_wit(
         (folder / name).write_text(text, encoding="utf-8")
         return ["--wit-path", folder / name]
 
-    options = []
+    options = written("odgm.wit", odgm_text(has_queries))
     for name in _PACKAGES:
         options += written(name, _package_text(name))
     texts = [interface.text() for interface in interfaces]
@@ -323,7 +337,12 @@ def _build(component: Path, names: list[str], tables: list[dict[str, Any]], fold
     has_sockets = packages.Project(Path()).may_use_sockets()
     has_authorization = any(map(has_authorize, classes.values()))
     world = _write_wit(
-        folder, list(interfaces.values()), bool(servers), has_sockets, has_authorization
+        folder,
+        list(interfaces.values()),
+        bool(servers),
+        has_sockets,
+        has_authorization,
+        may_query(files),
     )
     arguments = {
         "classes": {name: list(interface.schemas) for name, interface in interfaces.items()},

@@ -11,7 +11,7 @@ from typing import Any, TypeVar, cast
 from . import json_text
 from .classes import exported, exported_methods, parameters_of, takes_reply
 from .codec import each, passing, tolerantly
-from .errors import CallError, ValueMismatch
+from .errors import ValueMismatch, call_error
 from .expiry import note_expiry
 from .hints import hints_of
 from .host import imports
@@ -137,9 +137,9 @@ def expire(field: str, after: timedelta | None) -> None:
 def delete_object(*, erase: bool = False) -> None:
     """Deletes this object if the method succeeds, and ends its connections and subscriptions.
 
-    Until the method or the step of a workflow ends, it can still read its attributes. None of their
-    changes is stored. With `erase`, the object's events, task output, timelines and stored results
-    become unreadable too.
+    Until the method or the step of a workflow ends, it can still read its attributes, and its
+    queries still find the object. No change of an attribute is stored. With `erase`, the object's
+    events, task output, timelines and stored results become unreadable too.
     """
     host = imports()
     if host.context.self() is None:
@@ -366,7 +366,7 @@ def result_of(target: str, call: Call, invoke: Callable[[str, bytes], bytes]) ->
         reason = error.value.value
         if isinstance(reason, str):
             raise returned_error(callee, json_text.parse(reason.encode())) from None
-        raise CallError(callee, reason.code, reason.detail) from None
+        raise call_error(callee, reason.code, reason.detail) from None
     return call.result(body)
 
 

@@ -53,6 +53,23 @@ class StepTimeout(CallError, TimeoutError):
     """A signal, call or task has exceeded its timeout. The code is `timeout`."""
 
 
+class UniqueViolation(CallError):
+    """The called method would have given two objects the same value in a unique index.
+
+    The code is `unique-violation`, and the message names the index.
+    """
+
+
+def call_error(target: str, code: str, detail: str) -> CallError:
+    """Returns the exception for a problem, with the subclass that its code has."""
+    classes = {
+        "cancelled": Cancelled,
+        "timeout": StepTimeout,
+        "unique-violation": UniqueViolation,
+    }
+    return classes.get(code, CallError)(target, code, detail)
+
+
 class ValueMismatch(TypeError):
     """A value cannot be stored, read or passed as it is. The message begins with the path to it."""
 

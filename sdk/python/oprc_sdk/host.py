@@ -7,7 +7,6 @@ fail. The configuration is the environment of the process.
 
 import contextlib
 import os
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any, NoReturn, Protocol
@@ -120,15 +119,7 @@ _imports: Any = SimpleNamespace(
         Due_Delay=_none,
         Due_At=_none,
     ),
-    objects=SimpleNamespace(
-        invoke=_unavailable,
-        call=_unavailable,
-        search=_unavailable,
-        count_search=_unavailable,
-        Query=_none,
-        Condition=_none,
-        Operator=defaultdict(_none),
-    ),
+    objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, run_query=_unavailable),
     tasks=SimpleNamespace(
         start=_none,
         cancel=_none,

@@ -32,7 +32,7 @@ _LIBRARIES = {
     b"libc.so": b"__wasilibc_reset_preopens",
     b"libpython3.14.so": b"Py_Initialize",
     b"libcomponentize_py_runtime.so": b"wit_dylib_initialize",
-    b"libcomponentize_py_bindings.so": b"oprc:odgm/stored-state@0.1.1#describe",
+    b"libcomponentize_py_bindings.so": b"oprc:odgm/stored-state@0.1.2#describe",
 }
 
 _BLOCK = b"\x02"

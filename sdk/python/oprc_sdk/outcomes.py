@@ -10,7 +10,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from . import json_text
 from .codec import Codec, passing, tolerantly
 from .composite_codecs import is_tag
-from .errors import CallError, Cancelled, MethodError, StepTimeout
+from .errors import CallError, MethodError, call_error
 from .hints import type_hints
 from .values import codec_of, plain
 
@@ -169,8 +169,7 @@ def exception_of(target: str, failure: Failure) -> CallError:
     """Returns the exception for a failure."""
     if failure.code == "function-error":
         return returned_error(target, json_text.parse((failure.error or "null").encode()))
-    cls = {"cancelled": Cancelled, "timeout": StepTimeout}.get(failure.code, CallError)
-    return cls(target, failure.code, failure.detail)
+    return call_error(target, failure.code, failure.detail)
 
 
 @functools.cache

@@ -1,28 +1,23 @@
 """Queries for objects by the values of their fields."""
 
+import base64
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from . import json_text
 from .classes import exported
 from .codec import Codec
 from .defaults import computed_attributes
+from .errors import ValueMismatch
 from .field_map import value_of
 from .hints import hints_of
 from .host import imports
-from .values import codec_of, from_json, to_json
+from .state import save_before_query
+from .values import codec_of, from_json, plain
 
-# The cases of the enum `operator` in the bindings.
-_OPERATORS = {
-    "eq": "EQUAL",
-    "ne": "NOT_EQUAL",
-    "lt": "LESS",
-    "lte": "AT_MOST",
-    "gt": "GREATER",
-    "gte": "AT_LEAST",
-    "starts_with": "PREFIX",
-    "has": "HAS",
-}
+_OPERATORS = ("eq", "ne", "lt", "lte", "gt", "gte", "starts_with", "has", "search")
 _SIGNS = {"asc": "", "desc": "-"}
 
 
@@ -32,9 +27,10 @@ class FoundObject:
 
     id: str
     version: int
+    """0 for an object that is not committed yet."""
     fields: dict[str, Any]
     """The requested fields with the types that the class declares. One that the object has not
-    stored yet has its default, as in a method. For a class of another project, it is absent.
+    stored yet has its default, as in a method.
     """
 
 
@@ -53,9 +49,10 @@ def find(
     where: Mapping[str, object] | None = None,
     order: Mapping[str, Literal["asc", "desc"]] | None = None,
     fields: Sequence[str] = (),
-    limit: int = 100,
+    limit: int | None = None,
     after: bytes | None = None,
     scan: bool = False,
+    snapshot: bool = False,
 ) -> Page:
     """Finds objects by the values of their fields.
 
@@ -76,80 +73,119 @@ def find(
     `scan` allows reading all objects instead. That works only up to 1,000 objects in a partition,
     so it is for a class that stays small.
 
-    A page has up to `limit` objects, 1 to 1000. It can have fewer even if more follow: pass its
-    `next` as `after`.
+    Without a `limit`, the page has all matches, and the query fails if they exceed 10,000 objects
+    or 8 MiB. `limit` is 1 to 10,000. To get the following page, pass `next` as `after`.
+
+    The query sees the changes that the running method or transaction has made so far. `snapshot`
+    lets a transaction commit even if the result has changed in the meantime. That avoids retries,
+    but the method is then not serializable with this query.
     """
-    objects = imports().objects
-    conditions, words = _conditions(where or {})
-    query = objects.Query(conditions, _order(order or {}), list(fields), after, scan)
-    page = objects.search(cls.__name__, words, query, limit)
+    request = _request(where, scan, snapshot)
+    request["order"] = _order(order or {})
+    request["fields"] = keys = list(dict.fromkeys(fields))
+    if limit is not None:
+        request["limit"] = limit
+    if after:
+        request["after"] = base64.urlsafe_b64encode(after).decode().rstrip("=")
+    page = _send(cls, request)
 
     hints = hints_of(cls)
     declared = getattr(cls, "__dataclass_fields__", {})
-    codecs = {key: codec_of(hints[key], declared.get(key)) for key in fields if key in hints}
-    return Page([_found(cls, item, codecs) for item in page.items], page.next)
+    codecs = {key: codec_of(hints[key], declared.get(key)) for key in keys if key in hints}
+    cursor = page["next"]
+    return Page(
+        [_found(cls, item, codecs) for item in page["items"]],
+        base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)) if cursor else None,
+    )
 
 
-def count(cls: type, *, where: Mapping[str, object] | None = None, scan: bool = False) -> int:
+def count(
+    cls: type,
+    *,
+    where: Mapping[str, object] | None = None,
+    scan: bool = False,
+    snapshot: bool = False,
+) -> int:
     """Returns the number of all objects that `find` finds."""
-    conditions, words = _conditions(where or {})
-    return int(imports().objects.count_search(cls.__name__, words, conditions, scan))
+    return int(_send(cls, _request(where, scan, snapshot) | {"count": True})["count"])
 
 
-def _conditions(where: Mapping[str, object]) -> tuple[list[Any], list[tuple[str, str]]]:
-    """Returns the comparisons, and the searched fields with their texts."""
+def _send(cls: type, request: dict[str, Any]) -> Any:
+    """Returns the JSON of the result. A malformed request ends the call with `invalid`."""
+    host = imports()
+    if not hasattr(host.objects, "run_query"):
+        raise RuntimeError(
+            "the build has seen no query in this project; "
+            "write `from oprc_sdk import find` in one of its modules"
+        )
+    text = json_text.write(request).decode()
+    save_before_query()
+    try:
+        return json_text.parse(host.objects.run_query(cls.__name__, text).encode())
+    except host.Err as error:
+        host.context.abort(host.context.AbortKind.MISUSE, error.value.detail, "")
+        raise
+
+
+def _request(where: Mapping[str, object] | None, scan: bool, snapshot: bool) -> dict[str, Any]:
+    """Returns the members of a request that `find` and `count` have in common."""
+    where = where or {}
     if not isinstance(where, Mapping):
         raise TypeError(f'where is {where!r}; write a dictionary, such as {{"status": "open"}}')
-
-    conditions = []
-    words = []
-    for field, wanted in where.items():
-        comparisons = wanted if isinstance(wanted, Mapping) else {"eq": wanted}
-        if not comparisons:
-            raise TypeError(f"the condition for {field} is empty")
-        for name, value in comparisons.items():
-            if name != "search":
-                conditions.append(_condition(field, name, value))
-            elif isinstance(value, str):
-                words.append((field, value))
-            else:
-                raise TypeError(f'the search in {field} is {value!r}; pass a text, or "" for all')
-    return conditions, words
+    conditions = {field: _comparisons(field, wanted) for field, wanted in where.items()}
+    options = {"scan": scan, "snapshot": snapshot}
+    return {"where": conditions} | {name: True for name, is_set in options.items() if is_set}
 
 
-def _condition(field: str, name: str, value: object) -> Any:
-    if name not in _OPERATORS:
-        raise TypeError(
-            f"{field}: {name} is not one of {', '.join(_OPERATORS)}, search; "
-            f'for a member, write "{field}#/{name}"'
-        )
-    objects = imports().objects
-    return objects.Condition(field, objects.Operator[_OPERATORS[name]], to_json(value).decode())
+def _comparisons(field: str, wanted: object) -> dict[str, Any]:
+    comparisons = wanted if isinstance(wanted, Mapping) else {"eq": wanted}
+    if not comparisons:
+        raise TypeError(f"the condition for {field} is empty")
+    for name, value in comparisons.items():
+        if name not in _OPERATORS:
+            raise TypeError(
+                f"{field}: {name} is not one of {', '.join(_OPERATORS)}; "
+                f'for a member, write "{field}#/{name}"'
+            )
+        if name == "search" and not isinstance(value, str):
+            raise TypeError(f'the search in {field} is {value!r}; pass a text, or "" for all')
+    return {name: plain(value) for name, value in comparisons.items()}
 
 
-def _order(order: Mapping[str, str]) -> str:
+def _order(order: Mapping[str, str]) -> list[str]:
     if not isinstance(order, Mapping) or not set(order.values()) <= set(_SIGNS):
         raise TypeError(f'order is {order!r}; write a dictionary of fields with "asc" or "desc"')
-    return ",".join(_SIGNS[direction] + field for field, direction in order.items())
+    return [_SIGNS[direction] + field for field, direction in order.items()]
 
 
-def _found(cls: type, item: Any, codecs: dict[str, Codec]) -> FoundObject:
-    def value(key: str, text: bytes) -> Any:
+def _found(cls: type, item: dict[str, Any], codecs: dict[str, Codec]) -> FoundObject:
+    """`bytes` of an item has the values that are not exactly JSON, in base64."""
+    id = item["id"]
+
+    def from_text(key: str, text: bytes) -> Any:
         if key not in codecs:
             return from_json(text)
-        return value_of(f"{key} of {cls.__name__}/{item.id}", codecs[key], text)
+        return value_of(f"{key} of {cls.__name__}/{id}", codecs[key], text)
 
-    texts = dict(item.fields)
-    for key in item.omitted:
-        texts[key] = imports().objects.get(imports().types.ObjectRef(cls.__name__, item.id), key)
-    values = {key: value(key, text) for key, text in texts.items() if text is not None}
+    def from_tree(key: str, tree: Any) -> Any:
+        # After a mismatch, `from_text` raises the error that shows the stored value.
+        with suppress(ValueMismatch, ValueError):
+            if key in codecs:
+                return codecs[key].decode(tree)
+        return from_text(key, json_text.write(tree))
+
+    values = {key: from_tree(key, tree) for key, tree in item.get("fields", {}).items()}
+    for key, encoded in item.get("bytes", {}).items():
+        values[key] = from_text(key, base64.b64decode(encoded))
     if cls in exported:
-        values |= {key: _default(cls, item.id, key) for key in codecs if key not in values}
-    return FoundObject(item.id, item.version, values)
+        values |= {key: _undeclared_default(cls, id, key) for key in codecs if key not in values}
+    return FoundObject(id, item["version"], values)
 
 
-def _default(cls: type, id: str, key: str) -> Any:
-    """Returns what a method sees in place of a missing field, unless only the object can tell."""
+def _undeclared_default(cls: type, id: str, key: str) -> Any:
+    """Returns the value of a missing field that the host could not fill in: the schema has no
+    default for it, as in a class with `__post_init__`. Raises if only the object can compute it.
+    """
     default = getattr(cls(), key)
     # No computation is likely to give an empty value only sometimes.
     if default and key in computed_attributes(cls):

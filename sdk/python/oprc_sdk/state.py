@@ -8,9 +8,10 @@ import typing
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
-from .codec import Codec
+from . import json_text
+from .codec import Codec, Schema
 from .composite_codecs import is_cache
-from .defaults import computed_attributes
+from .defaults import computed_attributes, default_of
 from .errors import ValueMismatch
 from .expiry import forget_expiries, is_change_of, remove_old_expiry
 from .field_list import FieldList
@@ -26,6 +27,8 @@ _VERSION_FIELD = "$state-version"
 # The entries of each map and list that are read after an upgrade. With all of them, even the
 # renaming of one field would take longer the more entries an object has.
 _CHECKED_ENTRIES = 100
+# The longest JSON that a schema, whose size is limited, has as the `default` of a field.
+_DEFAULT_BYTES_MAX = 1000
 
 # What an instance holds for an attribute until it is loaded.
 _UNLOADED = object()
@@ -65,6 +68,15 @@ def save_before_effect() -> None:
             )
         if not _running.deletion:
             _running.save(is_last=False)
+
+
+def save_before_query() -> None:
+    """The host adds the turn's uncommitted writes to the result of a query, so it must have them.
+
+    Between the steps of a workflow, the state is saved already.
+    """
+    if _running and not _running.on_access:
+        save_before_effect()
 
 
 def note_write() -> None:
@@ -210,10 +222,36 @@ class StateModel:
     def schema(self) -> str:
         """Returns the JSON Schema for `oprc:odgm/stored-state.describe`."""
         definitions: dict[str, Any] = {}
-        properties = {name: codec.schema(definitions) for name, codec in self.values.items()}
+        properties = {
+            name: codec.schema(definitions) | self._declared_default(name)
+            for name, codec in self.values.items()
+        }
         for name, (kind, codec) in self.collections.items():
             properties[f"{name}/*" if kind is FieldMap else f"{name}/#"] = codec.schema(definitions)
-        return json.dumps({"type": "object", "properties": properties, "$defs": definitions})
+        schema = {"type": "object", "properties": properties, "$defs": definitions}
+        return json_text.write(schema).decode()
+
+    def _declared_default(self, name: str) -> Schema:
+        """Returns the keyword `default`, with which the host fills in a field that a found object
+        lacks. The result is empty if the schema cannot have the default.
+        """
+        if name in self.computed:
+            return {}
+        codec = self.values[name]
+        try:
+            tree = codec.encode(default_of(self.cls.__dataclass_fields__[name]))
+        except ValueMismatch:
+            return {}
+
+        # A deployment takes the members of a `default` for the defaults of a record's members. It
+        # would accept a new required member, although the stored records could not be read.
+        records: Schema = {}
+        codec.schema(records)
+        if tree and isinstance(tree, dict) and any(one.get("required") for one in records.values()):
+            return {}
+        # The host rejects a schema with a lone surrogate, which is written as an escape.
+        text = json_text.write(tree)
+        return {} if len(text) > _DEFAULT_BYTES_MAX or rb"\ud" in text else {"default": tree}
 
     def upgrade(self, from_version: int, fields: Fields) -> None:
         """Runs the upgrade hook if it is due, checks that the class can read the result, and stores

@@ -24,7 +24,7 @@ from typing import Any, Self, TypeVar, cast
 
 from . import json_text
 from .calls import Call, Methods
-from .errors import CallError
+from .errors import CallError, call_error
 from .http import Response, encoded_request, encoded_target, joined_headers
 from .names import letters
 from .outcomes import returned_error
@@ -283,7 +283,7 @@ class TestServer(TestClient):
         if problem["code"] == "function-error":
             return returned_error(callee, problem.get("error"))
 
-        error = CallError(callee, problem["code"], problem["detail"])
+        error = call_error(callee, problem["code"], problem["detail"])
         stack = problem.get("backtrace") or self._logged(callee, problem.get("invocation_id"))
         for note in filter(None, (problem.get("hint"), stack)):
             error.add_note(note)

@@ -10,8 +10,8 @@ from pathlib import Path
 from types import ModuleType
 from unittest.mock import patch
 
-from oprc_sdk.build import failure_message
-from oprc_sdk.callees import called_classes
+from oprc_sdk.build import failure_message, odgm_text
+from oprc_sdk.callees import called_classes, may_query
 from oprc_sdk.environment import unreadable_for
 from oprc_sdk.frozen_randomness import undrawable_for
 
@@ -127,3 +127,27 @@ class CalleesTest(unittest.TestCase):
             exec(source, vars(module))
             with patch.dict(sys.modules, shop=module):
                 self.assertEqual(called_classes([file]), {"Stock", "Tikcet"})
+
+    def test_only_a_project_with_queries_imports_the_function(self) -> None:
+        sources = {
+            "from oprc_sdk import remote\n'text'.find('x')": False,
+            "import oprc_sdk\noprc_sdk.remote": False,
+            "def later():\n    from oprc_sdk import count as total": True,
+            "import oprc_sdk as sdk\nrun = sdk.find": True,
+            "from oprc_sdk import *": True,
+        }
+        with tempfile.TemporaryDirectory() as folder, patch.dict(sys.modules):
+            for name in [name for name in sys.modules if name.startswith(("test", __package__))]:
+                del sys.modules[name]  # other tests have imported `find`, as a package could
+            file = Path(folder, "shop.py")
+            for source, queries in sources.items():
+                file.write_text(source)
+                self.assertEqual(may_query([file]), queries, source)
+            sys.modules["library"] = ModuleType("library")
+            exec("from oprc_sdk import find", vars(sys.modules["library"]))
+            self.assertTrue(may_query([]))
+
+        for has_queries in (False, True):
+            text = odgm_text(has_queries)
+            self.assertEqual("run-query: func(" in text, has_queries)
+            self.assertNotIn("search: func(", text)

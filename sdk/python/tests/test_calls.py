@@ -1,3 +1,4 @@
+import json
 import unittest
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -11,6 +12,7 @@ from oprc_sdk import (
     CallError,
     FoundObject,
     Page,
+    UniqueViolation,
     cancel_timer,
     context,
     count,
@@ -89,11 +91,7 @@ class CallsTest(unittest.TestCase):
                 objects=SimpleNamespace(
                     invoke=record,
                     call=record,
-                    search=record,
-                    count_search=record,
-                    Condition=lambda *parts: parts,
-                    Operator={"EQUAL": "=", "GREATER": ">", "HAS": "@="},
-                    Query=tagged("query"),
+                    run_query=record,
                 ),
                 Err=HostError,
                 types=SimpleNamespace(ObjectRef=lambda name, id: f"{name}/{id}"),
@@ -155,52 +153,58 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(self.calls, [])
 
     def test_found_objects_have_their_fields(self) -> None:
-        found = SimpleNamespace(id="o", version=3, fields=[("due", b"5")], omitted=[])
-        self.answer = SimpleNamespace(items=[found], next=b"n")
+        found = {"id": "o", "version": 3, "fields": {"due": 0.5}, "bytes": {"note": "ICJhIg=="}}
+        self.answer = json.dumps({"items": [found], "next": "-_8"})
         page = find(
             Stock,
             where={"status": "open"},
             order={"due": "desc"},
-            fields=["due"],
+            fields=["due", "note"],
             limit=9,
-            after=b"a",
+            after=b"\xfb",
         )
-        self.assertEqual(page, Page([FoundObject("o", 3, {"due": 5})], b"n"))
+        self.assertEqual(page, Page([FoundObject("o", 3, {"due": 0.5, "note": "a"})], b"\xfb\xff"))
+        self.assertIs(type(page.items[0].fields["due"]), float)
+        find(Stock)
+        first = {"where": {"status": {"eq": "open"}}, "order": ["-due"], "fields": ["due", "note"]}
         self.assertEqual(
-            self.calls,
+            [(name, json.loads(request)) for name, request in self.calls],
             [
-                (
-                    "Stock",
-                    [],
-                    ("query", [("status", "=", '"open"')], "-due", ["due"], b"a", False),
-                    9,
-                )
+                ("Stock", first | {"limit": 9, "after": "-w"}),
+                ("Stock", {"where": {}, "order": [], "fields": []}),
             ],
         )
 
-    def test_requested_field_is_there_even_if_the_page_lacks_it(self) -> None:
+    def test_missing_field_asks_for_an_upgrade_only_if_the_object_must_compute_it(self) -> None:
         @dataclass
         class Show:
-            title: str = ""
-            seats: int = 14
+            price: Decimal = Decimal(0)
+            tags: list[str] = field(default_factory=lambda: sorted(set()))
             serial: str = field(default_factory=lambda: uuid4().hex)
 
-        found = SimpleNamespace(id="o", version=3, fields=[], omitted=["title"])
-        self.answer = SimpleNamespace(items=[found], next=None)
-        host.imports().objects.get = lambda *_: b'"large"'
+        self.answer = '{"items":[{"id":"o","version":3,"fields":{"price":1.10}}],"next":null}'
         with patch.dict(exported, {Show: []}):
-            [item] = find(Show, fields=["title", "seats"]).items
-            self.assertEqual(item.fields, {"title": "large", "seats": 14})
+            [item] = find(Show, fields=["price", "tags"]).items
+            self.assertEqual(repr(item.fields), "{'price': Decimal('1.10'), 'tags': []}")
             with self.assertRaisesRegex(RuntimeError, "oprc class upgrade Show"):
                 find(Show, fields=["serial"])
 
     def test_conditions_keep_their_values(self) -> None:
-        self.answer = 7
+        self.answer = '{"count":7}'
         digits = "1.000000000000000001"
         where = {"tags": {"has": "null"}, "price": {"gt": Decimal(digits)}, "note": None}
-        self.assertEqual(count(Stock, where=where, scan=True), 7)
-        sent = [("tags", "@=", '"null"'), ("price", ">", digits), ("note", "=", "null")]
-        self.assertEqual(self.calls, [("Stock", [], sent, True)])
+        self.assertEqual(count(Stock, where=where, scan=True, snapshot=True), 7)
+        sent = (
+            '{"where":{"tags":{"has":"null"},"price":{"gt":1.000000000000000001},'
+            '"note":{"eq":null}},"scan":true,"snapshot":true,"count":true}'
+        )
+        self.assertEqual(self.calls, [("Stock", sent)])
+
+    def test_unique_violation_has_its_own_class(self) -> None:
+        problem = SimpleNamespace(code="unique-violation", detail="the index by-name")
+        self.answer = HostError(SimpleNamespace(value=problem))
+        with self.assertRaisesRegex(UniqueViolation, "by-name"):
+            remote(Stock, "apple").clear()
 
     def test_malformed_query_is_rejected(self) -> None:
         queries: list[tuple[Any, str]] = [

@@ -1,4 +1,5 @@
 import copy
+import json
 import unittest
 from collections.abc import Callable
 from dataclasses import dataclass, field, make_dataclass
@@ -57,6 +58,25 @@ class StateTest(unittest.TestCase):
         self.assertEqual(self.fields.texts(), {})
         self.change(owner="")
         self.assertEqual(self.fields.texts(), INITIAL)
+
+    def test_schema_declares_the_defaults_that_the_host_may_fill_in(self) -> None:
+        @dataclass(frozen=True)
+        class Point:
+            x: int
+
+        @dataclass
+        class Show:
+            price: Decimal = Decimal("1.10")
+            note: str | None = None
+            roles: list[str] = field(default_factory=lambda: ["admin"])
+            serial: UUID = field(default_factory=uuid4)
+            terms: str = "x" * 300_000
+            # With a `default`, a deployment would let `Point` gain a required member.
+            place: Point = Point(1)
+
+        properties = json.loads(StateModel(Show).schema(), parse_float=str)["properties"]
+        defaults = {name: one["default"] for name, one in properties.items() if "default" in one}
+        self.assertEqual(defaults, {"price": "1.10", "note": None, "roles": ["admin"]})
 
     def test_later_only_changes_are_written(self) -> None:
         self.change(owner="ann")

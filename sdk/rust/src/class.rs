@@ -126,7 +126,7 @@ pub trait Class: Callee + Sized {
 
     /// Returns a query for all objects of the class.
     fn query() -> Query<Self> {
-        Query::new(Self::deployed_name())
+        Query::new()
     }
 }
 

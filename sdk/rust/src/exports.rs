@@ -16,13 +16,13 @@ mod bindings {
             package oprc:rust-sdk;
 
             world classes {
-                include oprc:odgm/declaring@0.1.1;
-                include oprc:odgm/declared-state@0.1.1;
-                include oprc:odgm/authorizing@0.1.1;
+                include oprc:odgm/declaring@0.1.2;
+                include oprc:odgm/declared-state@0.1.2;
+                include oprc:odgm/authorizing@0.1.2;
             }
         ",
         world: "oprc:rust-sdk/classes",
-        with: { "oprc:odgm/types@0.1.1": crate::bindings::odgm::types },
+        with: { "oprc:odgm/types@0.1.2": crate::bindings::odgm::types },
         generate_all,
     });
 }

@@ -92,7 +92,9 @@ pub use query::{Condition, Field, Found, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;
 pub use serde_json::json;
-pub use state::{Entry, FieldList, FieldMap, Lazy, StoredState, delete_object, erase_object};
+pub use state::{
+    Entry, FieldList, FieldMap, Lazy, StoredState, delete_object, erase_object, with_changes,
+};
 pub use trigger::{Action, Change};
 pub use user::User;
 pub use value::Value;
@@ -109,7 +111,7 @@ pub mod __private {
     pub use crate::http::{Serve, handler};
     pub use crate::registry::{ClassEntry, InterfaceEntry, Kind, MethodEntry, Public};
     pub use crate::schema::{MethodSchema, state_schema};
-    pub use crate::state::{State, Stored, authorize, erase, read, upgrade, write};
+    pub use crate::state::{State, Stored, authorize, erase, lend, read, upgrade, write};
     pub use crate::turn::{assigned, running_class};
     pub use crate::workflow::{WorkflowResult, run_workflow};
 }

@@ -61,6 +61,11 @@ pub fn running_class() -> String {
     name.expect("only the code of a class can use its workers")
 }
 
+/// Returns whether the running class is deployed under this name.
+pub(crate) fn is_running(deployed: &str) -> bool {
+    CLASS.with_borrow(|class| class.as_ref().is_some_and(|(_, own)| own == deployed))
+}
+
 /// Returns the deployed name of a class. The only class of a component can have any.
 pub(crate) fn deployed_name(declared: &str) -> String {
     CLASS.with_borrow(|class| match class {
@@ -72,6 +77,11 @@ pub(crate) fn deployed_name(declared: &str) -> String {
 /// Notes a change after which the object must exist, with all its initial values.
 pub(crate) fn note_write() {
     HAS_WRITTEN.set(true);
+}
+
+/// Like [`take_write`], but keeps the note.
+pub(crate) fn has_written() -> bool {
+    HAS_WRITTEN.get()
 }
 
 /// Returns whether there was such a change since the last call of this function.
@@ -99,6 +109,11 @@ pub(crate) fn has_assigned<T: ?Sized>(key: &'static str, field: &T) -> bool {
     ASSIGNED.with_borrow(|assigned| assigned.contains(&(key, ptr::from_ref(field).addr())))
 }
 
+/// Like [`has_assigned`], for any value of the struct.
+pub(crate) fn has_assigned_key(key: &str) -> bool {
+    ASSIGNED.with_borrow(|assigned| assigned.iter().any(|(own, _)| *own == key))
+}
+
 pub(crate) fn forget_expiries() {
     TIMED.take();
     ASSIGNED.take();
@@ -106,6 +121,10 @@ pub(crate) fn forget_expiries() {
 
 pub(crate) fn request_deletion(deletion: Deletion) {
     DELETION.set(DELETION.get().max(Some(deletion)));
+}
+
+pub(crate) fn has_deletion() -> bool {
+    DELETION.get().is_some()
 }
 
 pub(crate) fn take_deletion() -> Option<Deletion> {

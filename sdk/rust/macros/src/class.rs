@@ -8,7 +8,7 @@ use syn::{Error, Field, Fields, ItemStruct, Result};
 
 use crate::marks::{conditions, doc_text, reject_options};
 use crate::types::{arguments_of, find_name, is_shared_mutable, without_self};
-use crate::{crate_source, expiring};
+use crate::{crate_source, expiring, literals};
 
 pub(crate) fn expand(options: TokenStream, item: ItemStruct) -> TokenStream {
     let error = check(options, &item).err();
@@ -45,18 +45,23 @@ fn check(options: TokenStream, item: &ItemStruct) -> Result<()> {
 fn generate(item: &ItemStruct) -> TokenStream {
     let class = &item.ident;
     let doc = doc_text(&item.attrs);
-    let expiring = expiring::fields_of(class, &crate_source::read()).into_iter();
+    let items = crate_source::read();
+    let expiring = expiring::fields_of(class, &items).into_iter();
+    let (literals, computed) = literals::fields_of(class, &items);
     let names = format_ident!("{class}Fields");
     let initial = quote_spanned!(class.span()=> <#class as ::core::default::Default>::default());
 
     let fields = item.fields.iter().filter_map(|field| parts(class, field));
     let (stored, (declared, named)): (Vec<_>, (Vec<_>, Vec<_>)) = fields.unzip();
+    let shared = item.fields.iter().filter_map(shared_field);
     quote! {
         #[allow(dead_code, missing_docs, private_interfaces, unreachable_pub)]
         const _: () = {
             impl ::oprc::__private::State for #class {
                 const DOC: &'static str = #doc;
                 const EXPIRING: &'static [&'static str] = &[#(#expiring),*];
+                const LITERALS: &'static [&'static str] = &[#(#literals),*];
+                const COMPUTED: &'static [&'static str] = &[#(#computed),*];
 
                 fn initial() -> Self {
                     #initial
@@ -66,6 +71,12 @@ fn generate(item: &ItemStruct) -> TokenStream {
                     &mut self,
                 ) -> ::std::vec::Vec<(&'static str, &mut dyn ::oprc::__private::Stored)> {
                     ::std::vec![#(#stored),*]
+                }
+
+                fn shared_fields(
+                    &self,
+                ) -> ::std::vec::Vec<(&'static str, &dyn ::oprc::__private::Stored)> {
+                    ::std::vec![#(#shared),*]
                 }
             }
 
@@ -79,6 +90,14 @@ fn generate(item: &ItemStruct) -> TokenStream {
     }
 }
 
+/// The element of `State::shared_fields` for a field.
+fn shared_field(field: &Field) -> Option<TokenStream> {
+    let (name, ty) = (field.ident.as_ref()?, &field.ty);
+    let (key, cfg) = (name.unraw().to_string(), conditions(&field.attrs));
+    let erase = quote_spanned!(ty.span()=> ::oprc::__private::erase::<#ty>);
+    Some(quote!(#cfg (#key, (#erase().shared)(&self.#name))))
+}
+
 /// The element of `State::fields` for a field, and its declaration and value in `FIELDS`.
 fn parts(class: &syn::Ident, field: &Field) -> Option<(TokenStream, (TokenStream, TokenStream))> {
     let Field { vis, ty, .. } = field;
@@ -87,7 +106,7 @@ fn parts(class: &syn::Ident, field: &Field) -> Option<(TokenStream, (TokenStream
     let cfg = conditions(&field.attrs);
 
     let erase = quote_spanned!(ty.span()=> ::oprc::__private::erase::<#ty>);
-    let stored = quote!(#cfg (#key, #erase(&mut self.#name)));
+    let stored = quote!(#cfg (#key, (#erase().exclusive)(&mut self.#name)));
     let wrapped = arguments_of(ty, "Lazy").and_then(|mut arguments| arguments.pop());
     let queried = without_self(wrapped.unwrap_or(ty), class);
     let declared = quote!(#cfg #vis #name: ::oprc::Field<#class, #queried>);

@@ -8,6 +8,7 @@ mod class;
 mod crate_source;
 mod expiring;
 mod interface;
+mod literals;
 mod marks;
 mod member;
 mod methods;

@@ -116,7 +116,16 @@ pub enum CallError {
     UnexpectedResult(String),
 }
 
+/// The code of the problem with which a unique index refuses a write.
+pub(super) const UNIQUE_VIOLATION: &str = "unique-violation";
+
 impl CallError {
+    /// Returns whether a unique index has refused the method's writes, because another object has
+    /// the value. The detail of the problem names the index.
+    pub fn is_unique_violation(&self) -> bool {
+        matches!(self, Self::Problem { code, .. } if code == UNIQUE_VIOLATION)
+    }
+
     /// Ends the caller, like an exception that it does not catch.
     pub(crate) fn end_caller(&self, callee: &str) -> ! {
         match self {

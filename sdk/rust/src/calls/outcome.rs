@@ -9,6 +9,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use super::answer::UNIQUE_VIOLATION;
 use crate::value::{Value, parse_answer};
 
 /// A method of this object that gets an `Outcome<T>`, exactly once. Each such method is a member of
@@ -61,6 +62,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Returns whether a unique index has refused the writes of the message's method.
+    pub fn is_unique_violation(&self) -> bool {
+        self.code == UNIQUE_VIOLATION
+    }
+
     /// The own error of the method or task; none after any other failure, or if it is no `E`.
     pub fn method_error<E: Value>(&self) -> Option<E> {
         parse_answer("the error", self.error.as_ref()?.as_bytes()).ok()

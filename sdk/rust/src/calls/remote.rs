@@ -4,6 +4,7 @@ use super::answer::{Answer, CallError, decode};
 use super::target::Target;
 use crate::bindings::odgm::types::ObjectRef;
 use crate::host::objects;
+use crate::state::own_writes;
 
 /// The target of calls that return what their method declares, and otherwise end their caller.
 #[derive(Debug, Clone)]
@@ -22,11 +23,11 @@ pub struct Checked<T>(pub(crate) T);
 
 impl Remote {
     fn call<A: Answer>(&self, method: &str, payload: &[u8]) -> Result<A::Declared, CallError> {
-        let ended = match self {
+        let ended = own_writes::call(|| match self {
             Self::Object(object) => objects::invoke(object, method, payload),
             Self::ObjectAsCaller(object) => objects::invoke_as_caller(object, method, payload),
             Self::Functions(class) => objects::call(class, method, payload),
-        };
+        });
         decode::<A>(method, ended)
     }
 }

@@ -230,7 +230,7 @@ pub(crate) mod context {
 pub(crate) mod objects {
     use super::super::turns;
     use super::super::world::refuse;
-    use crate::bindings::odgm::objects::{Condition, Error, FoundPage, Query};
+    use crate::bindings::odgm::objects::{Error, Problem};
     use crate::bindings::odgm::types::ObjectRef;
 
     pub(crate) fn invoke(to: &ObjectRef, method: &str, payload: &[u8]) -> Result<Vec<u8>, Error> {
@@ -251,13 +251,7 @@ pub(crate) mod objects {
         turns::call(class, None, function, payload)
     }
 
-    type Words = [(String, String)];
-
-    pub(crate) fn search(class: &str, _: &Words, _: &Query, _limit: u32) -> FoundPage {
-        refuse(&format!("query the objects of {class}"))
-    }
-
-    pub(crate) fn count_search(class: &str, _: &Words, _: &[Condition], _scan: bool) -> u64 {
+    pub(crate) fn run_query(class: &str, _request: &str) -> Result<String, Problem> {
         refuse(&format!("query the objects of {class}"))
     }
 }

@@ -1,6 +1,7 @@
 //! What a component says about its classes: the document `oprc:classes`, and the shape of their
 //! state.
 
+mod defaults;
 mod portable;
 
 use std::any::TypeId;
@@ -102,9 +103,13 @@ fn without_presence(schema: Json) -> Json {
 pub fn state_schema<S: State>() -> Json {
     let mut generator = SchemaGenerator::default();
     let mut properties = Map::new();
-    for (name, field) in S::initial().fields() {
-        let name = format!("{name}{}", field.suffix());
-        properties.insert(name, field.schema(&mut generator).into());
+    let (state, constants) = (S::initial(), defaults::constants::<S>());
+    for ((name, field), constant) in state.shared_fields().into_iter().zip(constants) {
+        let mut schema = field.schema(&mut generator);
+        if let Some(constant) = constant {
+            schema.insert("default".to_owned(), constant);
+        }
+        properties.insert(format!("{name}{}", field.suffix()), schema.into());
     }
     json!({ "type": "object", "properties": properties, "$defs": generator.definitions() })
 }

@@ -6,6 +6,7 @@ use std::{fmt, iter, mem};
 use schemars::{Schema, SchemaGenerator};
 
 use super::field_map::{CHECKED_ENTRIES, FieldMap};
+use super::own_writes::Changes;
 use super::storage::Baseline;
 use super::stored::{SecondDefault, Stored};
 use crate::value::Value;
@@ -241,6 +242,11 @@ impl<T: Value + Sync> Stored for FieldList<T> {
         // If the list is replaced, this also deletes the old bounds.
         self.elements.save(key, None);
         self.bounds.save_changes(key);
+    }
+
+    fn collect_changes(&self, key: &str, _: Option<&Baseline>, changes: &mut Changes) {
+        self.elements.collect_changes(key, None, changes);
+        self.bounds.collect_changes(key, None, changes);
     }
 
     fn check(&self) {

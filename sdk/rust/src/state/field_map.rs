@@ -8,6 +8,7 @@ use std::{fmt, mem};
 use elsa::FrozenBTreeMap;
 use schemars::{Schema, SchemaGenerator};
 
+use super::own_writes::Changes;
 use super::storage::{self, Baseline, PAGE, successor};
 use super::stored::{SecondDefault, Stored};
 use crate::bindings::odgm::fields::Field;
@@ -340,6 +341,22 @@ impl<T: Value + Sync> Stored for FieldMap<T> {
             storage::clear_collection(key);
         }
         self.save_changes(key);
+    }
+
+    fn collect_changes(&self, name: &str, _: Option<&Baseline>, changes: &mut Changes) {
+        // Clearing the stored entries could not be taken back.
+        if self.source != Some(name) {
+            changes.unavailable.insert(name.to_owned());
+            return;
+        }
+        for (key, entry) in &self.changed {
+            let (field, baseline) = (format!("{name}/{key}"), entry.baseline.as_ref());
+            match &entry.value {
+                Some(value) => storage::collect_change(&field, value, baseline, changes),
+                None if baseline.is_some() => _ = changes.values.insert(field, None),
+                None => {}
+            }
+        }
     }
 
     fn check(&self) {

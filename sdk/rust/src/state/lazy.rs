@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 
 use schemars::{Schema, SchemaGenerator};
 
+use super::own_writes::Changes;
 use super::storage::{self, Baseline};
 use super::stored::{SecondDefault, Stored, keep_if_computed};
 use crate::json;
@@ -129,6 +130,14 @@ impl<T: Value + Sync> Stored for Lazy<T> {
             (None, _) => storage::store_property(key, &**self, None),
             (Some(_), Some(baseline)) => storage::store_property(key, &**self, Some(baseline)),
             (Some(_), None) => {}
+        }
+    }
+
+    fn collect_changes(&self, key: &str, _: Option<&Baseline>, changes: &mut Changes) {
+        let is_in_place = self.source.as_ref().is_some_and(|source| source.key == key);
+        let baseline = self.baseline.as_ref().filter(|_| is_in_place);
+        if !is_in_place || baseline.is_some() {
+            storage::collect_change(key, &**self, baseline, changes);
         }
     }
 

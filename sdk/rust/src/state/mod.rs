@@ -9,6 +9,7 @@ mod field_list;
 mod field_map;
 mod lazy;
 pub(crate) mod new_members;
+pub(crate) mod own_writes;
 mod replacement;
 pub(crate) mod storage;
 mod stored;
@@ -19,6 +20,8 @@ use std::convert::Infallible;
 pub use self::field_list::FieldList;
 pub use self::field_map::{Entry, FieldMap};
 pub use self::lazy::Lazy;
+use self::own_writes::Tracker;
+pub use self::own_writes::{lend, with_changes};
 use self::stored::SecondDefault;
 pub use self::stored::{Stored, erase};
 pub use self::upgrade::StoredState;
@@ -39,11 +42,20 @@ pub trait State: Sized + 'static {
     /// The fields whose expiry the code of the crate sets or keeps.
     const EXPIRING: &'static [&'static str];
 
+    /// The fields that its `Default` sets to a literal.
+    const LITERALS: &'static [&'static str];
+
+    /// The fields for which its `Default` runs other code than a plain `new()` or `default()`.
+    const COMPUTED: &'static [&'static str];
+
     /// The state of an object that does not exist.
     fn initial() -> Self;
 
     /// Its fields with their names.
     fn fields(&mut self) -> Vec<(&'static str, &mut dyn Stored)>;
+
+    /// Like [`Self::fields`], to read them.
+    fn shared_fields(&self) -> Vec<(&'static str, &dyn Stored)>;
 }
 
 /// Deletes this object with all its fields, and ends its connections and subscriptions.
@@ -90,10 +102,11 @@ pub fn authorize<S: State>(rule: impl FnOnce(&S) -> bool) -> bool {
 /// Runs a method that takes `&mut self`, and stores its changes unless it fails.
 pub fn write<S: State, R, E>(method: impl FnOnce(&mut S) -> Result<R, E>) -> Result<R, E> {
     let (mut state, maybe_missing) = load::<S>(Some(second_default::<S>));
-    let fields = state.fields().into_iter();
-    let baselines: Vec<_> = fields.map(|(_, field)| field.baseline()).collect();
-
-    let result = method(&mut state)?;
+    let tracker = Tracker::begin(&state, maybe_missing);
+    let result = method(&mut state);
+    // An error can stem from a stale query too.
+    let (baselines, maybe_missing) = tracker.check(&state);
+    let result = result?;
     if finish_deletion() {
         return Ok(result);
     }

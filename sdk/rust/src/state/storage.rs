@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::new_members;
+use super::own_writes::{self, Changes};
 use super::replacement::{self, can_be_change_of, is_compound};
 use crate::bindings::odgm::fields::Field;
 use crate::failure::abort;
@@ -102,6 +103,18 @@ where
     Some(json)
 }
 
+/// Adds what [`store`] would write to `changes`.
+pub(super) fn collect_change(
+    key: &str,
+    value: &impl Serialize,
+    baseline: Option<&Baseline>,
+    changes: &mut Changes,
+) {
+    if baseline.is_none_or(|Baseline(before)| *before != Baseline::of(value).0) {
+        changes.set(key, json::exact(value).ok());
+    }
+}
+
 /// Like [`store`], for a field of the class that a method may have changed or assigned. A new value
 /// ends the expiry of the old one.
 pub(crate) fn store_property<T>(key: &str, value: &T, baseline: Option<&Baseline>)
@@ -146,6 +159,7 @@ pub(crate) fn clear_collection(name: &str) {
 /// Deletes a field after this number of milliseconds, or never.
 pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
     fields::expire(key, after_ms);
+    own_writes::note_expiry(key, after_ms);
     turn::note_expiry(key);
     turn::note_write();
 }

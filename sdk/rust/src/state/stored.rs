@@ -2,6 +2,7 @@
 
 use schemars::{Schema, SchemaGenerator};
 
+use super::own_writes::Changes;
 use super::storage::{self, Baseline};
 use crate::host::fields;
 use crate::json;
@@ -42,6 +43,9 @@ pub trait Stored {
     /// Stores what has changed.
     fn save(&mut self, key: &str, baseline: Option<&Baseline>);
 
+    /// Adds what [`Self::save`] would store now.
+    fn collect_changes(&self, key: &str, baseline: Option<&Baseline>, changes: &mut Changes);
+
     /// Its JSON, if it is one field and can be stored.
     fn json(&self) -> Option<String> {
         None
@@ -59,9 +63,18 @@ pub trait Stored {
     fn schema(&self, generator: &mut SchemaGenerator) -> Schema;
 }
 
+/// The functions that forget the type of a field, for each kind of reference.
+pub struct Erase<T> {
+    pub exclusive: fn(&mut T) -> &mut dyn Stored,
+    pub shared: fn(&T) -> &dyn Stored,
+}
+
 /// Forgets the type of a field. If that cannot be stored, the compiler says so once.
-pub fn erase<T: Stored>(field: &mut T) -> &mut dyn Stored {
-    field
+pub fn erase<T: Stored + 'static>() -> Erase<T> {
+    Erase {
+        exclusive: |field| field,
+        shared: |field| field,
+    }
 }
 
 /// `Sync` keeps out the types that `&self` could change unnoticed.
@@ -86,6 +99,10 @@ impl<T: Value + Sync> Stored for T {
 
     fn save(&mut self, key: &str, baseline: Option<&Baseline>) {
         storage::store_property(key, self, baseline);
+    }
+
+    fn collect_changes(&self, key: &str, baseline: Option<&Baseline>, changes: &mut Changes) {
+        storage::collect_change(key, self, baseline, changes);
     }
 
     fn json(&self) -> Option<String> {

@@ -5,6 +5,7 @@ mod atomicity;
 mod entry;
 mod futures;
 mod parse;
+mod queries;
 mod statics;
 
 use proc_macro2::TokenStream;
@@ -25,6 +26,7 @@ pub(crate) fn expand(options: TokenStream, mut item: ItemImpl) -> TokenStream {
         errors.extend(atomicity::check(name, &item, &items));
         errors.extend(futures::check(&item, &items));
         errors.extend(statics::check(name, &items));
+        queries::lend_state(name, &mut item, &items);
     }
     for function in &mut item.items {
         let ImplItem::Fn(function) = function else {

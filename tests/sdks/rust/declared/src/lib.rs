@@ -1,5 +1,6 @@
 //! Classes for the tests of the Rust SDK, which run in a project of `oprc new`.
 
+mod booking;
 mod item;
 mod notebook;
 mod seat;

@@ -1,5 +1,6 @@
 mod agreement;
 mod kit;
+mod queries;
 mod server;
 mod stored_values;
 mod unit;

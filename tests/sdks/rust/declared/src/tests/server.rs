@@ -46,6 +46,16 @@ fn query_sees_the_initial_values() {
 }
 
 #[test]
+fn state_schema_declares_the_constant_initial_values() {
+    let class = document("Booking");
+    let properties = class["state_schema"]["properties"].as_object().unwrap();
+    let defaults =
+        (properties.iter()).filter_map(|(key, it)| Some((key, it.get("default")?.clone())));
+    let expected = oprc::json!({ "show": "", "code": null, "note": "", "seats": 1 });
+    assert_eq!(Json::from_iter(defaults), expected);
+}
+
+#[test]
 fn search_finds_words() {
     let (ann, id) = (TestServer::shared().as_user("ann"), unique_id());
     ann.at::<Item>(&id).create("Crème fraîche".to_owned());

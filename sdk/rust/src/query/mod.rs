@@ -1,18 +1,21 @@
 //! Queries for objects by the values of their fields.
 
+mod wire;
+
 use std::borrow::{Borrow, Cow};
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use crate::access;
-use crate::bindings::odgm::objects::{self as wit, Operator};
+use self::wire::{Count, Item, Objects, Request};
 use crate::calls::{Callee, milliseconds};
 use crate::failure::abort;
-use crate::host::{context, objects};
-use crate::state::{FieldMap, new_members, storage};
+use crate::host::context;
+use crate::state::{FieldMap, new_members, own_writes, storage};
 use crate::value::{Value, to_json};
+use crate::{access, registry, turn};
 
 /// The name of a field of the class `C`, whose value is a `T`. Each field of a class is a member of
 /// its constant `FIELDS`.
@@ -23,16 +26,19 @@ pub struct Field<C, T> {
 
 /// A condition for [`Query::filter`], from a method of [`Field`] such as [`Field::eq`].
 #[must_use]
-pub struct Condition<C>(Test, PhantomData<C>);
-
-enum Test {
-    Comparison(wit::Condition),
-    /// A field, and the text whose words it must have.
-    Search(String, String),
+pub struct Condition<C> {
+    field: String,
+    operator: &'static str,
+    /// JSON text.
+    operand: String,
+    class: PhantomData<C>,
 }
 
 /// A query for objects of the class `C`. The class needs an index for it: `[[class.index]]` in its
 /// manifest.
+///
+/// A query in a writing method sees the changes that the method has made so far. The query borrows
+/// `self` for that, so no field can be borrowed mutably while a query of the method's class runs.
 ///
 /// ```no_run
 /// use oprc::Class;
@@ -50,11 +56,12 @@ enum Test {
 /// let page = open.descending(Order::FIELDS.due).with(Order::FIELDS.due).find(50);
 /// let due: Option<u64> = page.items[0].get(Order::FIELDS.due);
 /// ```
-#[must_use = "`find` or `count` runs the query"]
+#[must_use = "`find`, `all` or `count` runs the query"]
 pub struct Query<C> {
     class: String,
-    query: wit::Query,
-    words: Vec<(String, String)>,
+    /// The class is in this crate, so each of its fields has an initial value.
+    is_local: bool,
+    request: Request,
     objects: PhantomData<C>,
 }
 
@@ -72,9 +79,10 @@ pub struct Found<C> {
     pub id: String,
     /// Its version.
     pub version: u64,
-    fields: Vec<(String, Vec<u8>)>,
-    /// The keys of the requested fields that it lacks.
-    absent: Vec<String>,
+    /// The requested fields by their keys; none for a field that the object lacks.
+    fields: Vec<(String, Option<Vec<u8>>)>,
+    /// As in [`Query`].
+    is_local: bool,
     class: PhantomData<C>,
 }
 
@@ -115,7 +123,7 @@ impl<C: Callee, T: Value> Field<C, T> {
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::Equal, value)
+        self.condition("eq", value)
     }
 
     /// The field has another value, or none.
@@ -123,7 +131,7 @@ impl<C: Callee, T: Value> Field<C, T> {
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::NotEqual, value)
+        self.condition("ne", value)
     }
 
     /// The field is less than the value.
@@ -131,7 +139,7 @@ impl<C: Callee, T: Value> Field<C, T> {
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::Less, value)
+        self.condition("lt", value)
     }
 
     /// The field is less than the value, or equal.
@@ -139,7 +147,7 @@ impl<C: Callee, T: Value> Field<C, T> {
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::AtMost, value)
+        self.condition("lte", value)
     }
 
     /// The field is greater than the value.
@@ -147,7 +155,7 @@ impl<C: Callee, T: Value> Field<C, T> {
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::Greater, value)
+        self.condition("gt", value)
     }
 
     /// The field is greater than the value, or equal.
@@ -155,20 +163,19 @@ impl<C: Callee, T: Value> Field<C, T> {
     where
         T: Borrow<V>,
     {
-        self.condition(Operator::AtLeast, value)
+        self.condition("gte", value)
     }
 
     /// The field is a text that begins with `prefix`.
     pub fn starts_with(&self, prefix: &str) -> Condition<C> {
-        self.condition(Operator::Prefix, prefix)
+        self.condition("starts_with", prefix)
     }
 
     /// The field is a text, or a list of texts, in which each word of `text` begins a word,
     /// regardless of case and accents: "ben le" finds "Lee, Benjamín". The index must list the
     /// field in its `words`.
     pub fn search(&self, text: &str) -> Condition<C> {
-        let search = Test::Search(self.key.to_string(), text.to_owned());
-        Condition(search, PhantomData)
+        self.condition(wire::SEARCH, text)
     }
 
     /// The field is a list or set with this element. A query can have one such condition.
@@ -177,17 +184,17 @@ impl<C: Callee, T: Value> Field<C, T> {
         T: IntoIterator,
         T::Item: Borrow<V>,
     {
-        self.condition(Operator::Has, element)
+        self.condition("has", element)
     }
 
     /// The field does not exist, or is `None`.
     pub fn is_none(&self) -> Condition<C> {
-        self.condition(Operator::Equal, &())
+        self.condition("eq", &())
     }
 
     /// The field exists, and is not `None`.
     pub fn is_some(&self) -> Condition<C> {
-        self.condition(Operator::NotEqual, &())
+        self.condition("ne", &())
     }
 
     /// Sets the time after which this object's field has its initial value again; none if it is to
@@ -217,39 +224,33 @@ impl<C: Callee, T: Value> Field<C, T> {
         key
     }
 
-    fn condition(&self, operator: Operator, value: &(impl Serialize + ?Sized)) -> Condition<C> {
-        let condition = wit::Condition {
+    fn condition(&self, operator: &'static str, value: &(impl Serialize + ?Sized)) -> Condition<C> {
+        Condition {
             field: self.key.to_string(),
             operator,
-            value: to_json(format_args!("the condition for {}", self.key), value),
-        };
-        Condition(Test::Comparison(condition), PhantomData)
+            operand: to_json(format_args!("the condition for {}", self.key), value),
+            class: PhantomData,
+        }
     }
 }
 
 impl<C> Query<C> {
-    pub(crate) fn new(class: String) -> Self {
-        let query = wit::Query {
-            conditions: Vec::new(),
-            order: String::new(),
-            fields: Vec::new(),
-            after: None,
-            scan: false,
-        };
+    pub(crate) fn new() -> Self
+    where
+        C: Callee,
+    {
         Self {
-            class,
-            query,
-            words: Vec::new(),
+            class: C::deployed_name(),
+            is_local: registry::classes().any(|class| class.name == C::NAME),
+            request: Request::default(),
             objects: PhantomData,
         }
     }
 
     /// Finds only objects that meet this condition, and all earlier ones.
     pub fn filter(mut self, condition: Condition<C>) -> Self {
-        match condition.0 {
-            Test::Comparison(comparison) => self.query.conditions.push(comparison),
-            Test::Search(field, text) => self.words.push((field, text)),
-        }
+        let comparisons = self.request.conditions.entry(condition.field).or_default();
+        comparisons.add(condition.operator, condition.operand);
         self
     }
 
@@ -264,61 +265,101 @@ impl<C> Query<C> {
     }
 
     fn order(mut self, sign: &str, key: &str) -> Self {
-        let separator = if self.query.order.is_empty() { "" } else { "," };
-        self.query.order.extend([separator, sign, key]);
+        self.request.order.push([sign, key].concat());
         self
     }
 
     /// Returns this field with each object, for [`Found::get`].
     pub fn with<T: Value>(mut self, field: Field<C, T>) -> Self {
-        self.query.fields.push(field.key.into_owned());
+        let key = field.key.into_owned();
+        if !self.request.fields.contains(&key) {
+            self.request.fields.push(key);
+        }
         self
     }
 
     /// Continues after an earlier page.
+    #[allow(clippy::needless_pass_by_value)] // it takes `Page::next` as it is
     pub fn after(mut self, next: Vec<u8>) -> Self {
-        self.query.after = Some(next);
+        self.request.after = Some(wire::encode_cursor(&next));
         self
     }
 
     /// Allows reading all objects of the class if no index fits. That works only up to 1,000
     /// objects in a partition, so it is for a class that stays small.
     pub fn scan(mut self) -> Self {
-        self.query.scan = true;
+        self.request.scan = true;
         self
     }
 
-    /// Returns a page of up to `limit` objects, 1 to 1,000. It can have fewer even if more follow.
+    /// Lets a transaction commit even if the result has changed in the meantime. That avoids
+    /// retries, so use it for a result on which no invariant depends.
+    pub fn snapshot(mut self) -> Self {
+        self.request.snapshot = true;
+        self
+    }
+
+    /// Returns the first `limit` objects, 1 to 10,000. The page is shorter only if no more follow.
     ///
     /// Without a fitting index or [`Self::scan`], it ends the call with an error that has the lines
     /// to add to the manifest. Any query ends a unit test.
     #[track_caller]
     pub fn find(&self, limit: u32) -> Page<C> {
-        access::note("objects of", &self.class);
-        let page = objects::search(&self.class, &self.words, &self.query, limit);
-        let found = |object: wit::FoundObject| {
-            let mut absent = self.query.fields.clone();
-            absent.retain(|key| object.fields.iter().all(|(own, _)| own != key));
-            Found {
-                id: object.id,
-                version: object.version,
-                fields: object.fields,
-                absent,
-                class: PhantomData,
-            }
-        };
-        Page {
-            items: page.items.into_iter().map(found).collect(),
-            next: page.next,
-        }
+        self.page(Some(limit))
+    }
+
+    /// Returns all objects that meet the conditions. It fails like [`Self::find`], and if the
+    /// result has more than 10,000 objects or 8 MiB.
+    #[track_caller]
+    pub fn all(&self) -> Page<C> {
+        self.page(None)
     }
 
     /// Returns the number of all objects that meet the conditions. It fails like [`Self::find`].
     #[track_caller]
     pub fn count(&self) -> u64 {
+        let request = Request {
+            conditions: self.request.conditions.clone(),
+            count: true,
+            scan: self.request.scan,
+            snapshot: self.request.snapshot,
+            ..Request::default()
+        };
+        self.run::<Count>(&request).count
+    }
+
+    #[track_caller]
+    fn page(&self, limit: Option<u32>) -> Page<C> {
+        let request = Request {
+            limit,
+            ..self.request.clone()
+        };
+        let Objects { items, next } = self.run(&request);
+        Page {
+            items: items.into_iter().map(|item| self.found(item)).collect(),
+            next: next.as_deref().map(wire::decode_cursor),
+        }
+    }
+
+    fn found(&self, item: Item) -> Found<C> {
+        let keys = self.request.fields.iter();
+        Found {
+            fields: keys.map(|key| (key.clone(), item.value(key))).collect(),
+            id: item.id,
+            version: item.version,
+            is_local: self.is_local,
+            class: PhantomData,
+        }
+    }
+
+    #[track_caller]
+    fn run<R: DeserializeOwned>(&self, request: &Request) -> R {
         access::note("objects of", &self.class);
-        let Self { words, query, .. } = self;
-        objects::count_search(&self.class, words, &query.conditions, query.scan)
+        if turn::is_running(&self.class) {
+            own_writes::query(&request.used_keys(), || request.send(&self.class))
+        } else {
+            request.send(&self.class)
+        }
     }
 }
 
@@ -330,20 +371,28 @@ impl<C> Page<C> {
 }
 
 impl<C> Found<C> {
-    /// The value of a field. None if the object does not have it, or if it is too large for a page.
+    /// Returns the value of a field, or its initial value if the object has not stored the field.
+    /// None for a missing entry of a map, and for a missing field that has no initial value.
     ///
     /// # Panics
     /// If the query has not asked for the field with [`Query::with`], or its value is not a `T`.
-    /// Also if the stored value lacks a member whose default is computed, such as a random id.
+    /// Also if the object lacks the field or a member, and the initial value is computed, such as a
+    /// random id.
     #[track_caller]
     pub fn get<T: Value>(&self, field: Field<C, T>) -> Option<T> {
         let key = &field.key;
         let found = self.fields.iter().find(|(own, _)| own == key);
-        assert!(
-            found.is_some() || self.absent.iter().any(|own| own == key),
-            "the query has not returned the field {key}; ask for it with `Query::with`"
-        );
-        let (_, json) = found?;
+        let Some((_, json)) = found else {
+            panic!("the query has not returned the field {key}; ask for it with `Query::with`");
+        };
+        if json.is_none() && self.is_local && !key.contains('/') {
+            abort(&format!(
+                "the object {} has not stored the field {key}, whose initial value is computed or \
+                 a struct; run `oprc class upgrade` to store it",
+                self.id
+            ));
+        }
+        let json = json.as_ref()?;
         let value = storage::from_json(key, json);
         if new_members::is_computed(json, &value) {
             abort(&format!(
@@ -374,7 +423,7 @@ mod tests {
 
     #[test]
     fn query_has_all_its_parts() {
-        let Query { class, query, .. } = Order::query()
+        let Query { class, request, .. } = Order::query()
             .filter(Order::FIELDS.name.eq("null"))
             .filter(Order::FIELDS.name.is_some())
             .filter(Order::FIELDS.tags.has("red"))
@@ -383,40 +432,45 @@ mod tests {
             .descending(Order::FIELDS.due)
             .ascending(Order::FIELDS.name)
             .with(Order::FIELDS.due)
-            .after(vec![1]);
-        assert_eq!(
-            (class.as_str(), query.order.as_str(), query.after),
-            ("Order", "-due,name", Some(vec![1]))
-        );
-        let conditions = query
-            .conditions
-            .iter()
-            .map(|it| (it.field.as_str(), it.operator, it.value.as_str()));
-        assert_eq!(
-            conditions.collect::<Vec<_>>(),
-            [
-                ("name", Operator::Equal, "\"null\""),
-                ("name", Operator::NotEqual, "null"),
-                ("tags", Operator::Has, "\"red\""),
-                ("due", Operator::Greater, "25000000000000000007"),
-                ("sizes/a#/0", Operator::AtMost, "1"),
-            ]
-        );
-        assert_eq!(query.fields, ["due"]);
+            .filter(Order::FIELDS.name.search("a"))
+            .filter(Order::FIELDS.name.search("\"b"))
+            .snapshot()
+            .after(vec![255]);
+        assert_eq!(class, "Order");
+        let expected = r#"{"where":{"due":{"gt":25000000000000000007},
+            "name":{"eq":"null","ne":null,"search":"a \"b"},"sizes/a#/0":{"lte":1},
+            "tags":{"has":"red"}},"order":["-due","name"],"fields":["due"],"after":"_w",
+            "snapshot":true}"#;
+        let expected = String::from_iter(expected.lines().map(str::trim));
+        assert_eq!(serde_json::to_string(&request).unwrap(), expected);
+    }
+
+    /// An item with `due` as JSON, `tags` as bytes, and neither `name` nor `sizes/a`.
+    fn found() -> Found<Order> {
+        let item = r#"{"id":"o","version":3,"fields":{"due":25000000000000000007},
+            "bytes":{"tags":"IFtd"}}"#;
+        let query = Order::query()
+            .with(Order::FIELDS.due)
+            .with(Order::FIELDS.tags)
+            .with(Order::FIELDS.name)
+            .with(Order::FIELDS.sizes.entry("a"));
+        query.found(serde_json::from_str(item).unwrap())
     }
 
     #[test]
-    #[should_panic(expected = "has not returned the field tags")]
+    #[should_panic(expected = "has not returned the field sizes/b")]
     fn found_object_has_only_the_requested_fields() {
-        let found = Found {
-            id: "o".into(),
-            version: 3,
-            fields: vec![("due".into(), b"5".to_vec())],
-            absent: vec!["name".into()],
-            class: PhantomData,
-        };
-        assert_eq!(found.get(Order::FIELDS.due), Some(5));
-        assert_eq!(found.get(Order::FIELDS.name), None);
-        found.get(Order::FIELDS.tags);
+        let found = found();
+        let due = found.get(Order::FIELDS.due);
+        assert_eq!(due, Some(25_000_000_000_000_000_007));
+        assert_eq!(found.get(Order::FIELDS.tags), Some(Vec::new()));
+        assert_eq!(found.get(Order::FIELDS.sizes.entry("a")), None);
+        found.get(Order::FIELDS.sizes.entry("b"));
+    }
+
+    #[test]
+    #[should_panic(expected = "run `oprc class upgrade`")]
+    fn missing_field_without_a_declared_default_fails() {
+        found().get(Order::FIELDS.name);
     }
 }

@@ -11,4 +11,5 @@
 
 pub mod failpoint;
 pub mod metrics;
+pub mod planted_bugs;
 pub mod trace;

@@ -125,6 +125,8 @@ codes! {
     /// Only within the mesh: a run that subscribers share has asked for its caller, so each of
     /// them needs a run of its own.
     NeedsCaller = 37, "needs-caller", 500, 13, "the run needs its caller";
+    /// A write would give two objects the same values in a unique index. `Feature::UniqueIndexes`.
+    UniqueViolation = 38, "unique-violation", 409, 6, "the value is already in use";
 }
 
 /// Whether a failed operation may have taken effect.

@@ -98,8 +98,12 @@ pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 pub const QUERY_CONDITIONS_MAX: usize = 16;
 /// Fields that a query returns with each object; more is `invalid`.
 pub const QUERY_FIELDS_MAX: usize = 32;
-/// Size of the values that a query returns with one object. It names the fields that do not fit. A
-/// host ends a page when it has read this much for each partition, or [`PAGE_BYTES_MAX`].
+/// Objects in the result of a query; more is `invalid`.
+pub const QUERY_ITEMS_MAX: usize = 10_000;
+/// Size of the values in the result of a query with several objects; more is `invalid`.
+pub const QUERY_BYTES_MAX: usize = 8 * MIB;
+/// A host ends a page of a query when it has read this much for each partition, or
+/// [`PAGE_BYTES_MAX`].
 pub const QUERY_VALUES_BYTES_MAX: usize = 64 * KIB;
 /// Length of a position in the result of a query; longer is `invalid`.
 pub const QUERY_POSITION_BYTES_MAX: usize = 4 * KIB;

@@ -20,6 +20,9 @@ pub struct ReadSet {
     /// No commit marks that moment. `Feature::ExpiringReads`.
     #[prost(uint64, optional, tag = "5")]
     pub expires_in_ms: Option<u64>,
+    /// The reads within the session of the caller. `Feature::ReadSessions`.
+    #[prost(message, repeated, tag = "6")]
+    pub session_reads: Vec<SessionRead>,
 }
 
 /// Some of the commits in one class.
@@ -66,4 +69,15 @@ pub enum DependencyKind {
     /// Those of any object that a search for `term` in the field with this path then finds.
     /// `Feature::WordSearch`.
     Words = 7,
+}
+
+/// A read that a leader remembers for its session. `Feature::ReadSessions`.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct SessionRead {
+    /// A partition of the group that has answered.
+    #[prost(message, required, tag = "1")]
+    pub partition: crate::id::PartitionId,
+    /// See [`crate::wire::ReadSession::read`]. 0 if the read has had no answer.
+    #[prost(fixed64, tag = "2")]
+    pub read: u64,
 }

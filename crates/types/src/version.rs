@@ -131,6 +131,10 @@ pub enum Feature {
     /// The expiry of a field belongs to its value and needs no timer of its own, and the lifetime
     /// of an object follows the deployed setting.
     ValueExpiry,
+    /// Leaders remember what a run has read, so that transactions and readers are serializable.
+    ReadSessions,
+    /// Indexes in which no two objects have the same values.
+    UniqueIndexes,
     /// The catalog records that the cluster was restored or recovered, and its `ETag`s then contain
     /// the new id of the cluster.
     RecoveredEtags,
@@ -146,6 +150,8 @@ impl Feature {
             Self::FunctionOutcomes
             | Self::TimelessRequestKeys
             | Self::ValueExpiry
+            | Self::ReadSessions
+            | Self::UniqueIndexes
             | Self::NestedAuthorization
             | Self::ExpiringReads
             | Self::FirstIssuer

@@ -81,6 +81,10 @@ pub struct StandbyIndex {
     /// leaves nothing behind.
     #[prost(uint64, tag = "2")]
     pub until_ms: u64,
+    /// The index is unique and belongs to the next version, so commits must already keep it free of
+    /// duplicates. `Feature::UniqueIndexes`.
+    #[prost(bool, tag = "3")]
+    pub is_enforced: bool,
 }
 
 /// A version of a class that serves a percentage of its objects.
@@ -195,6 +199,18 @@ impl Class {
         let mut indexes = self.stored_indexes();
         indexes.extend(standby.map(|it| it.index.clone()));
         indexes
+    }
+
+    /// The unique indexes that commits must satisfy, as partitions store them. `now_ms` returns the
+    /// milliseconds since the Unix epoch.
+    pub fn unique_indexes(&self, now_ms: impl Fn() -> u64) -> Vec<Index> {
+        let declared = self.settings.indexes.iter().filter(|it| it.is_unique);
+        let standby = self.standby_indexes.iter();
+        let next = standby.filter(|it| it.is_enforced && it.until_ms > now_ms());
+        declared
+            .map(|index| self.stored_index(index.clone()))
+            .chain(next.map(|it| it.index.clone()))
+            .collect()
     }
 
     /// The state version. 0 if the class does not declare its state.

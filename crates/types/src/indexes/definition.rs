@@ -1,7 +1,6 @@
 //! The form of indexes in the manifest (`[[class.index]]`), and their validation.
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::words;
 use crate::catalog::Index;
@@ -16,11 +15,6 @@ use crate::wire::FieldWrite;
 
 /// Characters that end a field in a condition or an order, so that no index can have them.
 const SEPARATORS: [char; 5] = ['=', '<', '>', '^', ','];
-
-/// Why an index cannot have the key `unique`, and what to do instead.
-const UNIQUE_IS_UNSUPPORTED: &str = "`unique` is not supported, because each partition indexes only its own objects and \
-    cannot see the values in others. Instead, create an object whose id is the unique value, such as Email/al@example.com, \
-    in the atomic method that sets the field";
 
 /// A field that an index orders objects by.
 ///
@@ -85,6 +79,10 @@ impl Index {
     /// # Errors
     /// `conflict` if it needs a later version than the `active` one.
     pub fn check_version(&self, active: ClusterVersion) -> Result<(), Problem> {
+        if self.is_unique {
+            let user = format!("`unique` in the index {}", self.name);
+            return active.require(Feature::UniqueIndexes, &user);
+        }
         if self.words.is_empty() {
             return Ok(());
         }
@@ -138,8 +136,8 @@ pub(crate) struct IndexTable {
     times: Vec<String>,
     #[serde(default)]
     words: Vec<String>,
-    /// Known only to be rejected with a reason.
-    unique: Option<IgnoredAny>,
+    #[serde(default)]
+    unique: bool,
 }
 
 /// Validates the indexes of a manifest.
@@ -163,8 +161,10 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
     } in tables
     {
         IndexName::parse(&name)?;
-        if unique.is_some() {
-            return Err(invalid(format!("index {name}: {UNIQUE_IS_UNSUPPORTED}")));
+        if unique && !words.is_empty() {
+            return Err(invalid(format!(
+                "index {name}: a unique index cannot have `words`; declare two indexes"
+            )));
         }
         check_fields(&fields).map_err(|error| invalid(format!("index {name}: {error}")))?;
         if indexes.iter().any(|index| index.name == name) {
@@ -176,6 +176,7 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
             times,
             state_version: 0,
             words,
+            is_unique: unique,
         });
     }
     for index in &indexes {
@@ -330,17 +331,12 @@ mod tests {
     }
 
     #[test]
-    fn unique_is_rejected_with_an_alternative() {
-        let error =
-            parse("[[class.index]]\nname = \"a\"\nfields = [\"b\"]\nunique = true").unwrap_err();
-        assert!(
-            error.contains("index a: `unique` is not supported, because each partition"),
-            "{error}"
-        );
-        assert!(
-            error.contains("an object whose id is the unique value"),
-            "{error}"
-        );
+    fn unique_index_has_no_words() {
+        let index = "[[class.index]]\nname = \"a\"\nfields = [\"b\"]\nunique = true";
+        assert!(parse(index).unwrap()[0].is_unique);
+
+        let error = parse(&format!("{index}\nwords = [\"b\"]")).unwrap_err();
+        assert!(error.contains("cannot have `words`"), "{error}");
     }
 
     #[test]

@@ -135,6 +135,9 @@ pub struct Invoke {
     /// not for a message or for `authorize` itself. `Feature::NestedAuthorization`.
     #[prost(bool, tag = "40")]
     pub is_for_client: bool,
+    /// The session of the read-only run that makes this call. `Feature::ReadSessions`.
+    #[prost(message, optional, boxed, tag = "41")]
+    pub session: Option<Box<super::ReadSession>>,
 }
 
 impl Invoke {

@@ -30,6 +30,7 @@ mod objects;
 mod operations;
 mod pairing;
 mod queries;
+mod sessions;
 mod statistics;
 mod task_groups;
 mod trace;
@@ -102,6 +103,10 @@ pub use operations::{Answer, AuditedRequest, Op};
 pub use pairing::{Audited, InBackup, InTransaction, Operation, Protocol, answer_to};
 pub use queries::{
     Condition, ConditionOperator, CountObjects, QueryCount, QueryMatch, QueryObjects, QueryPage,
+    QueryPurpose,
+};
+pub use sessions::{
+    EndSession, ProbeKeys, ReadSession, SessionEnded, SessionMode, UniqueChange, Validation,
 };
 pub use statistics::{
     CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics, ReadStatistics,

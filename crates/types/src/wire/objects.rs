@@ -231,6 +231,9 @@ pub struct ReadField {
     /// See [`super::Invoke::class_id`].
     #[prost(message, required, tag = "6")]
     pub class_id: ClassId,
+    /// The session that the read belongs to. `Feature::ReadSessions`.
+    #[prost(message, optional, boxed, tag = "20")]
+    pub session: Option<Box<super::ReadSession>>,
 }
 
 /// The value of a field.
@@ -336,6 +339,9 @@ pub struct ListObjects {
     /// See [`super::Invoke::class_id`].
     #[prost(message, required, tag = "8")]
     pub class_id: ClassId,
+    /// The session that the read belongs to. `Feature::ReadSessions`.
+    #[prost(message, optional, boxed, tag = "20")]
+    pub session: Option<Box<super::ReadSession>>,
 }
 
 /// A page of objects.

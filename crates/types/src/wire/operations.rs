@@ -151,6 +151,9 @@ pub enum Op {
     /// Record the first JWT issuer. `Feature::FirstIssuer`.
     #[prost(message, tag = "205")]
     RecordIssuer(RecordIssuer),
+    /// End a read session in a group. `Feature::ReadSessions`.
+    #[prost(message, tag = "210")]
+    EndSession(super::EndSession),
     /// Change the catalog, and record that in the audit log; answered like the operation that it
     /// contains.
     #[prost(message, tag = "90")]
@@ -384,6 +387,9 @@ pub enum Answer {
     /// Of [`Op::RecordIssuer`]. `Feature::FirstIssuer`.
     #[prost(message, tag = "205")]
     IssuerRecorded(Revision),
+    /// Of [`Op::EndSession`]. `Feature::ReadSessions`.
+    #[prost(message, tag = "210")]
+    SessionEnded(super::SessionEnded),
     /// Of [`Op::SplitGroup`].
     #[prost(message, tag = "86")]
     GroupSplit(Revision),

@@ -161,6 +161,7 @@ protocol! {
     ReadConfig(ReadConfig) => Config(ConfigRead),
     QueryObjects(QueryObjects) => Matches(QueryPage),
     CountObjects(CountObjects) => Counted(QueryCount),
+    EndSession(super::EndSession) => SessionEnded(super::SessionEnded),
     ReadResponse(ReadResponse) => ResponseRead(ResponsePiece),
     ReadResponse(ReadResponseHead) => HttpHandled(HttpResponse),
     PreviewDeployment(Box<PreviewDeployment>) => DeploymentPlan(Box<DeploymentPlan>),

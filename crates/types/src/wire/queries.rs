@@ -28,8 +28,7 @@ pub struct QueryObjects {
     /// Only objects after this [`QueryMatch::position`]; empty for all.
     #[prost(bytes = "bytes", tag = "6")]
     pub after: Bytes,
-    /// Maximum number of items. With 0, the query only asks whether the index is built, and does
-    /// not wait for state upgrades.
+    /// Maximum number of items. 0 stands for [`QueryPurpose::IndexState`].
     #[prost(uint32, tag = "7")]
     pub limit: u32,
     /// What the read is guaranteed to see.
@@ -48,9 +47,51 @@ pub struct QueryObjects {
     /// See [`super::Invoke::class_id`].
     #[prost(message, required, tag = "12")]
     pub class_id: ClassId,
+    /// The session that the read belongs to. `Feature::ReadSessions`.
+    #[prost(message, optional, boxed, tag = "20")]
+    pub session: Option<Box<super::ReadSession>>,
+    /// Set if the query looks for the objects with some unique keys. `Feature::UniqueIndexes`.
+    #[prost(message, optional, boxed, tag = "21")]
+    pub probe: Option<Box<super::ProbeKeys>>,
+    /// The query lists all keys of a unique index. `Feature::UniqueIndexes`.
+    #[prost(bool, tag = "22")]
+    pub lists_keys: bool,
+}
+
+/// What a [`QueryObjects`] asks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QueryPurpose<'q> {
+    /// The objects that meet the conditions, in the current state version of the class.
+    Objects,
+    /// Only whether exactly this index is built.
+    IndexState,
+    /// The objects that have these keys in a unique index. [`QueryMatch::position`] is the key.
+    Probe(&'q super::ProbeKeys),
+    /// All objects that have a key in a unique index, once the commits in flight have ended.
+    /// [`QueryMatch::position`] begins with the key.
+    Keys,
 }
 
 impl QueryObjects {
+    /// A query that asks only whether `index` is built.
+    pub fn of_index_state(class: String, index: Index) -> Self {
+        Self {
+            class,
+            index,
+            ..Self::default()
+        }
+    }
+
+    /// What the query asks.
+    pub fn purpose(&self) -> QueryPurpose<'_> {
+        match &self.probe {
+            Some(probe) => QueryPurpose::Probe(probe),
+            None if self.lists_keys => QueryPurpose::Keys,
+            None if self.limit == 0 => QueryPurpose::IndexState,
+            None => QueryPurpose::Objects,
+        }
+    }
+
     /// Whether a condition searches for words.
     pub fn is_search(&self) -> bool {
         self.conditions.iter().any(Condition::is_search)
@@ -148,8 +189,7 @@ pub struct QueryMatch {
     /// The requested fields that the object has.
     #[prost(message, repeated, tag = "3")]
     pub fields: Vec<Field>,
-    /// Keys of requested fields that exceed [`crate::limits::QUERY_VALUES_BYTES_MAX`] together with
-    /// the others.
+    /// Keys of large fields that a host of cluster version 32 or earlier has left out.
     #[prost(string, repeated, tag = "4")]
     pub omitted: Vec<String>,
     /// Size of the omitted values. The host has read them, so they count for the size of a page.

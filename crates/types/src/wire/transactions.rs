@@ -40,6 +40,9 @@ pub struct Transaction {
     /// The longest time that the method can still run, in milliseconds.
     #[prost(uint64, tag = "5")]
     pub left_ms: u64,
+    /// See [`super::ReadSession::reserve_ms`]. `Feature::ReadSessions`.
+    #[prost(uint64, tag = "6")]
+    pub reserve_ms: u64,
 }
 
 /// One step of a transaction.
@@ -130,6 +133,9 @@ pub struct CalledInTransaction {
     /// The call, or one that it made, may have changed something.
     #[prost(bool, tag = "5")]
     pub has_written: bool,
+    /// What the call has read with queries, directly or through others. `Feature::ReadSessions`.
+    #[prost(message, repeated, tag = "6")]
+    pub reads: Vec<crate::read_set::SessionRead>,
 }
 
 /// Prepares a branch.
@@ -145,11 +151,14 @@ pub struct PrepareBranch {
 }
 
 /// The result of [`PrepareBranch`].
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BranchPrepared {
     /// The branch has changes, and waits for the decision. Otherwise it has ended.
     #[prost(bool, tag = "1")]
     pub awaits_decision: bool,
+    /// The unique keys that the branch changes. `Feature::UniqueIndexes`.
+    #[prost(message, repeated, tag = "2")]
+    pub unique: Vec<super::UniqueChange>,
 }
 
 /// Ends a branch.

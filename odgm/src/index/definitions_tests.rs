@@ -225,7 +225,7 @@ fn object_with_lists_is_found_once() {
 }
 
 #[test]
-fn query_returns_the_requested_fields_up_to_their_limit() {
+fn page_has_whole_values_and_ends_after_their_limit() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
     let by_x = index("by-x", &["x"]);
@@ -248,35 +248,29 @@ fn query_returns_the_requested_fields_up_to_their_limit() {
             .unwrap();
         let found = page.into_iter().map(|found| {
             let keys: Vec<_> = found.fields.into_iter().map(|field| field.key).collect();
-            (found.object.id, keys.join(" "), found.omitted.join(" "))
+            (found.object.id, keys.join(" "))
         });
         (found.collect::<Vec<_>>(), more)
     };
-    let object = |id: &str, fields: &str, omitted: &str| {
-        (id.to_owned(), fields.to_owned(), omitted.to_owned())
-    };
+    let object = |id: &str, fields: &str| (id.to_owned(), fields.to_owned());
     assert_eq!(
         page(&query),
         (
-            vec![
-                object("c", "", ""),
-                object("a", "", ""),
-                object("b", "", "")
-            ],
+            vec![object("c", ""), object("a", ""), object("b", "")],
             false
         )
     );
     query.fields = vec!["x".into(), "y".into()];
     assert_eq!(
         page(&query),
-        (vec![object("c", "", ""), object("a", "x y", "")], true)
+        (vec![object("c", ""), object("a", "x y")], true)
     );
     query.is_reversed = true;
-    assert_eq!(page(&query), (vec![object("b", "x", "y")], true));
+    assert_eq!(page(&query), (vec![object("b", "x y")], true));
     let last = QueryReader::snapshot(ClassId(1), &state, &[])
         .query(&query, 1)
         .unwrap();
-    assert_eq!(last.unwrap().0[0].omitted_bytes as usize, large.len());
+    assert_eq!(last.unwrap().0[0].fields[1].value, large);
 }
 
 #[test]

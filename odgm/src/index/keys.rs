@@ -30,7 +30,7 @@ use oprc_types::wire::ConditionOperator::{
     AtLeast, AtMost, Equal, Greater, Has, Less, NotEqual, Prefix, Search,
 };
 
-use crate::storage::key_encoding::{prefix_end, push_bytes, push_text};
+use crate::storage::key_encoding::{ESCAPE, ESCAPED_ZERO, prefix_end, push_bytes, push_text};
 
 const NULL: u8 = 0x01;
 const BOOL: u8 = 0x02;
@@ -225,6 +225,30 @@ fn push_number(key: &mut Vec<u8>, text: &str) {
     if is_negative {
         invert(&mut key[begin..]);
     }
+}
+
+/// Whether one of the `values` of a main row stands for a missing value.
+pub(super) fn has_missing_value(index: &Index, values: &[u8]) -> bool {
+    let mut rest = values.iter();
+    index.parsed_fields().any(|field| {
+        let mut bytes = rest.by_ref().map(|byte| directed(field, *byte));
+        match bytes.next() {
+            Some(NULL) => return true,
+            Some(BOOL) => drop(bytes.next()),
+            Some(TIME) => drop(bytes.nth(11)),
+            Some(NUMBER) => match bytes.next() {
+                Some(0) => drop(bytes.skip(4).find(|byte| !*byte <= 1)),
+                Some(2) => drop(bytes.skip(4).find(|byte| *byte <= 1)),
+                _ => {}
+            },
+            Some(TEXT) => {
+                while bytes.any(|byte| byte == ESCAPE) && bytes.next() == Some(ESCAPED_ZERO) {}
+                bytes.next();
+            }
+            _ => {}
+        }
+        false
+    })
 }
 
 /// Whether a condition compares with one value, and so has no meaning for a list.

@@ -14,12 +14,17 @@
 //! the objects that the rows of all its words have in common.
 //!
 //! Objects that are not upgraded to the state version of an index have [`outdated_rows`].
+//!
+//! A query in a transaction also sees its [`own_writes`], and reports its [`extent`] for the
+//! validation. A [`unique`] index has the same rows as any other index.
 
 mod definitions;
+pub(crate) mod extent;
 pub(crate) mod keys;
 mod outdated_rows;
 #[cfg(test)]
 mod outdated_rows_tests;
+pub(crate) mod own_writes;
 pub(crate) mod query;
 mod query_rows;
 pub(crate) mod rows;
@@ -27,6 +32,7 @@ pub(crate) mod rows;
 mod rows_tests;
 mod search;
 pub(crate) mod state_versions;
+pub(crate) mod unique;
 mod values;
 
 pub(crate) use self::definitions::{put_index_change, put_list_bits};

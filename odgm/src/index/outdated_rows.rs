@@ -56,6 +56,16 @@ pub(super) fn is_outdated(version: u32, index: &Index) -> bool {
     index.state_version != 0 && version != index.state_version
 }
 
+/// The prepared rows of an object, if it has any. `rows` is the prefix of the index.
+pub(super) fn read_prepared(
+    state: &ReplicaState,
+    rows: &[u8],
+    object: &str,
+) -> Result<Option<PreparedRows>, OdgmError> {
+    let key = row_key(rows.to_vec(), &[PREPARED_SECTION], object);
+    state.db.newest().get(&key)
+}
+
 /// Deletes and returns the prepared rows of an object, if it has any.
 /// `rows` is the prefix of the index.
 ///
@@ -68,13 +78,12 @@ pub(super) fn delete_prepared(
     object: &str,
 ) -> Result<Option<PreparedRows>, OdgmError> {
     let key = |values: &[u8]| row_key(rows.to_vec(), values, object);
-    let record = key(&[PREPARED_SECTION]);
-    let prepared = state.db.newest().get::<PreparedRows>(&record)?;
+    let prepared = read_prepared(state, rows, object)?;
     if let Some(prepared) = &prepared {
         for row in &prepared.rows {
             batch.delete(key(row));
         }
-        batch.delete(record);
+        batch.delete(key(&[PREPARED_SECTION]));
     }
     Ok(prepared)
 }

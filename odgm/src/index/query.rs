@@ -2,27 +2,29 @@
 //! database.
 //!
 //! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its
-//! fields, or if its row has no version. A count reads none.
+//! fields, or if its row has no version, because a field of such an object may have expired. A
+//! count does the same.
 
-use std::cell::Cell;
 use std::iter::once;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassId, ObjectId, PartitionId};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SEARCH_ROWS_MAX};
 use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
 
+use super::extent::Span;
 use super::keys::field_of;
-use super::query_rows::{QueriedPartition, RowMerge, check_none_outdated};
+use super::own_writes::{OwnWrites, PendingWrite, QueriedObject};
+use super::query_rows::{QueriedPartition, RowMerge, check_none_outdated, parse_row};
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
-use crate::records::{ClassIndexes, Head, parse_row_value};
+use crate::records::ClassIndexes;
 use crate::storage::ReplicaState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
-use crate::storage::read_meter::{LOOKUP_BYTES, read_within};
+use crate::storage::read_meter::{self, LOOKUP_BYTES, read_within};
 
 /// About what the read meter counts for each row that a search compares.
 const SEEK_BYTES: u64 = LOOKUP_BYTES as u64 + 64;
@@ -38,6 +40,8 @@ pub struct QueryReader {
     pub(super) partitions: Vec<QueriedPartition>,
     /// Fields that have expired at this time are absent.
     now_ms: u64,
+    /// What the query has searched, once it has a result.
+    span: OnceLock<Span>,
 }
 
 impl QueryReader {
@@ -60,6 +64,7 @@ impl QueryReader {
             partitions.push(QueriedPartition {
                 reader: Reader::in_snapshot(snapshot.clone(), space),
                 indexes: indexes.filter(is_kept),
+                own: OwnWrites::new(),
             });
         }
         Self {
@@ -67,7 +72,52 @@ impl QueryReader {
             class,
             partitions,
             now_ms: 0,
+            span: OnceLock::new(),
         }
+    }
+
+    /// Reads a `snapshot` that this host has taken while it has led these partitions. `is_current`
+    /// tells whether their indexes are still defined as in the snapshot.
+    pub(crate) fn in_snapshot(
+        class: ClassId,
+        first: &ReplicaState,
+        others: &[&ReplicaState],
+        snapshot: Arc<DatabaseSnapshot>,
+        is_current: impl FnOnce() -> bool,
+    ) -> Self {
+        let queried = |state: &ReplicaState| QueriedPartition {
+            reader: Reader::in_snapshot(snapshot.clone(), state.space()),
+            indexes: state.indexes(class).ok(),
+            own: OwnWrites::new(),
+        };
+        let states = once(first).chain(others.iter().copied());
+        let mut partitions: Vec<_> = states.map(queried).collect();
+        if !is_current() {
+            for partition in &mut partitions {
+                partition.indexes = None;
+            }
+        }
+        Self {
+            snapshot,
+            class,
+            partitions,
+            now_ms: 0,
+            span: OnceLock::new(),
+        }
+    }
+
+    /// Lets the query see an uncommitted write, if it reads the partition of its object.
+    pub fn add_write(&mut self, partition: PartitionId, write: PendingWrite) {
+        let mut all = self.partitions.iter_mut();
+        if let Some(queried) = all.find(|it| it.reader.space().partition() == partition) {
+            queried.own.insert(write.object.clone(), write);
+        }
+    }
+
+    /// What a page or a count has searched. A write outside of that, and outside of the objects in
+    /// the page, cannot change the result.
+    pub fn into_span(self) -> Option<Span> {
+        self.span.into_inner()
     }
 
     /// Hides the fields that have expired at `now_ms`, in milliseconds since the Unix epoch.
@@ -146,58 +196,37 @@ impl QueryReader {
             && value_bytes < value_bytes_max
             && let Some(row) = rows.first()
         {
-            let reader = &self.partitions[row.partition].reader;
-            let (id, tag) = parse_row_value(&row.object)
-                .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
-            let found = |tag| QueryMatch {
+            let (id, tag) = parse_row(&row.object)?;
+            let mut found = QueryMatch {
                 object: ObjectEntry {
                     id: id.to_owned(),
-                    tag,
+                    tag: tag.unwrap_or_default(),
                 },
                 position: Bytes::copy_from_slice(&row.position),
                 ..QueryMatch::default()
             };
-            if let Some(tag) = tag.filter(|_| query.fields.is_empty()) {
-                page.push(found(tag));
+            if tag.is_some() && query.fields.is_empty() {
+                page.push(found);
                 rows.advance()?;
                 continue;
             }
+
             objects_read += 1;
-            let object =
-                ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
-            let reader = reader.clone().pin(class, &object)?;
-            let head = reader.head_of_row(class, &object)?;
-            if reader.is_outdated_in(&query.index, class, &object, &head)? {
-                outdated.push(object);
-                rows.advance()?;
-                continue;
+            let object = self.object(row.partition, id)?;
+            found.object.tag = object.tag();
+            found.expires_in_ms = self.time_left_ms(&object, compared_keys(query))?;
+            if object.is_outdated_in(&query.index)? {
+                outdated.push(object.id);
+            } else if found.expires_in_ms != Some(0) {
+                value_bytes += self.add_fields(&mut found, &object, &query.fields)?;
+                page.push(found);
             }
-            let expires_in_ms = Cell::new(None);
-            let is_expired = |key: &str| -> Result<bool, OdgmError> {
-                let time = reader.field_time(class, &object, &head, key)?;
-                let left_ms = time.map(|at_ms| at_ms.saturating_sub(self.now_ms));
-                let future = left_ms.filter(|left_ms| *left_ms > 0);
-                expires_in_ms.set(future.into_iter().chain(expires_in_ms.get()).min());
-                Ok(left_ms == Some(0))
-            };
-            // The row has the old value of an expired field until the field is deleted.
-            let mut compared = query
-                .conditions
-                .iter()
-                .map(|condition| field_of(condition).key());
-            if compared.try_fold(false, |any, key| is_expired(key).map(|it| any || it))? {
-                rows.advance()?;
-                continue;
-            }
-            let mut found = found(head.tag);
-            value_bytes +=
-                reader.add_fields(&mut found, class, &object, &head, &query.fields, is_expired)?;
-            found.expires_in_ms = expires_in_ms.get();
-            page.push(found);
             rows.advance()?;
         }
+
         self.record(&rows, objects_read);
         check_none_outdated(outdated)?;
+        self.end(&rows, query);
         Ok(Some((page, rows.first().is_some())))
     }
 
@@ -215,18 +244,77 @@ impl QueryReader {
         let limit = u64::from(query.limit.clamp(1, COUNT_STEP_MAX));
         let mut count: u64 = 0;
         let mut last = Vec::new();
+        let mut objects_read = 0;
         while count < limit
             && let Some(row) = rows.first()
         {
-            count += 1;
+            let (id, tag) = parse_row(&row.object)?;
+            let mut left_ms = None;
+            if tag.is_none() && !query.conditions.is_empty() {
+                objects_read += 1;
+                let object = self.object(row.partition, id)?;
+                left_ms = self.time_left_ms(&object, compared_keys(query))?;
+            }
+            count += u64::from(left_ms != Some(0));
             last.clone_from(&row.position);
             rows.advance()?;
         }
         if rows.first().is_none() {
             last.clear();
         }
-        self.record(&rows, 0);
+        self.record(&rows, objects_read);
+        self.end(&rows, query);
         Ok(Some((count, last.into())))
+    }
+
+    fn object(&self, partition: usize, id: &str) -> Result<QueriedObject<'_>, OdgmError> {
+        let QueriedPartition { reader, own, .. } = &self.partitions[partition];
+        QueriedObject::read(reader, own, self.class, id)
+    }
+
+    /// The milliseconds until the first of these fields expires. 0 if one has expired: the rows of
+    /// the object have its old value until the field is deleted.
+    pub(super) fn time_left_ms<'k>(
+        &self,
+        object: &QueriedObject<'_>,
+        mut keys: impl Iterator<Item = &'k str>,
+    ) -> Result<Option<u64>, OdgmError> {
+        keys.try_fold(None, |first, key| {
+            let left_ms = object.expiry_ms(key)?;
+            let left_ms = left_ms.map(|at_ms| at_ms.saturating_sub(self.now_ms));
+            Ok(left_ms.into_iter().chain(first).min())
+        })
+    }
+
+    /// Adds the fields with these `keys` to a match. Returns the size of the values that it has
+    /// read.
+    fn add_fields(
+        &self,
+        found: &mut QueryMatch,
+        object: &QueriedObject<'_>,
+        keys: &[String],
+    ) -> Result<usize, OdgmError> {
+        let mut read_bytes = 0;
+        for key in keys {
+            let Some(value) = object.value(key)? else {
+                continue;
+            };
+            read_bytes += value.len();
+            let left_ms = self.time_left_ms(object, once(key.as_str()))?;
+            if left_ms != Some(0) {
+                found.expires_in_ms = left_ms.into_iter().chain(found.expires_in_ms).min();
+                let key = key.clone();
+                found.fields.push(Field { key, value });
+            }
+        }
+        Ok(read_bytes)
+    }
+
+    fn end(&self, rows: &RowMerge<'_>, query: &QueryObjects) {
+        // A search that exceeds its budget is repeated with this reader, and has the same result.
+        if read_meter::check().is_ok() {
+            self.span.get_or_init(|| rows.span(&query.index));
+        }
     }
 
     fn check_none_stale(&self, query: &QueryObjects) -> Result<(), OdgmError> {
@@ -242,39 +330,7 @@ impl QueryReader {
     }
 }
 
-impl Reader {
-    /// Adds the fields with these `keys` to an object. Returns the size of the values that it has
-    /// read.
-    fn add_fields(
-        &self,
-        found: &mut QueryMatch,
-        class: ClassId,
-        object: &ObjectId,
-        head: &Head,
-        keys: &[String],
-        is_expired: impl Fn(&str) -> Result<bool, OdgmError>,
-    ) -> Result<usize, OdgmError> {
-        let mut read_bytes = 0;
-        let mut left = QUERY_VALUES_BYTES_MAX;
-        for key in keys {
-            let Some(value) = self.value(class, object, head, key)? else {
-                continue;
-            };
-            read_bytes += value.len();
-            if is_expired(key)? {
-                continue;
-            }
-            if value.len() > left {
-                found.omitted.push(key.clone());
-                found.omitted_bytes += value.len() as u32;
-            } else {
-                left -= value.len();
-                found.fields.push(Field {
-                    key: key.clone(),
-                    value,
-                });
-            }
-        }
-        Ok(read_bytes)
-    }
+/// The keys of the fields that the conditions of a query compare.
+fn compared_keys(query: &QueryObjects) -> impl Iterator<Item = &str> {
+    query.conditions.iter().map(|it| field_of(it).key())
 }

@@ -21,17 +21,19 @@ use oprc_types::limits::{
     SCAN_OBJECTS_MAX,
 };
 use oprc_types::scalar::Scalar;
-use oprc_types::wire::{Condition, QueryObjects};
+use oprc_types::wire::{Condition, QueryObjects, Tag};
 
+use super::extent::Span;
 use super::keys::{
     all_with, invert, is_about_elements, matching_ranges, meets_condition, needs_single_value,
     push_field, row_key, section, undecided_rows, value_key,
 };
 use super::outdated_rows::STALE_SECTION;
+use super::own_writes::{OwnWrites, QueriedObject};
 use super::search::{Intersection, RowList, head_of, row_lists};
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
-use crate::records::{ClassIndexes, Head, StoredIndex, parse_row_value};
+use crate::records::{Change, ClassIndexes, StoredIndex, parse_row_value};
 use crate::storage::scan::Records;
 
 /// Stands for the prefix of an index's rows in a scan.
@@ -44,6 +46,7 @@ pub(super) struct QueriedPartition {
     pub(super) reader: Reader,
     /// The indexes of the class in the snapshot, if they are known without a read.
     pub(super) indexes: Option<Arc<ClassIndexes>>,
+    pub(super) own: OwnWrites,
 }
 
 impl QueriedPartition {
@@ -54,9 +57,10 @@ impl QueriedPartition {
         class: ClassId,
         query: &QueryObjects,
         wanted: &IndexRanges,
+        has_undecided: &mut bool,
     ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
         let index = self.built_index(class, &query.index)?;
-        let rows = index.map(|index| self.reader.rows_in(class, query, &index, wanted));
+        let rows = index.map(|index| self.rows_in(class, query, &index, wanted, has_undecided));
         rows.transpose()
     }
 
@@ -108,6 +112,11 @@ pub(super) fn check_none_outdated(objects: Vec<ObjectId>) -> Result<(), OdgmErro
     Err(OdgmError::Outdated(objects))
 }
 
+/// The id of the object that the value of a row names, and its version if the row has that.
+pub(super) fn parse_row(value: &[u8]) -> Result<(&str, Option<Tag>), OdgmError> {
+    parse_row_value(value).ok_or_else(|| OdgmError::corrupt("an index row", "its value"))
+}
+
 /// The object that the value of a row without a version names.
 pub(super) fn object_id(value: &[u8]) -> Result<ObjectId, OdgmError> {
     let id = ObjectId::parse(&String::from_utf8_lossy(value));
@@ -135,6 +144,9 @@ pub(super) struct RowMerge<'r> {
     ranges: Vec<PartitionRows<'r>>,
     /// The current row of each range that has one.
     current: BinaryHeap<Reverse<Row>>,
+    partitions: &'r [QueriedPartition],
+    /// `None` if the result also depends on objects that have no row in these ranges.
+    wanted: Option<IndexRanges>,
     is_reversed: bool,
     rows_read: u64,
 }
@@ -200,13 +212,11 @@ impl<'r> RowMerge<'r> {
         let in_index = (!query.is_scan).then(|| IndexRanges::of(query));
         let mut ranges = Vec::with_capacity(partitions.len());
         let mut current = BinaryHeap::with_capacity(partitions.len());
+        let mut has_undecided = false;
         for (partition, queried) in partitions.iter().enumerate() {
             let rows = match &in_index {
-                Some(wanted) => queried.index_rows(class, query, wanted)?,
-                None => queried
-                    .reader
-                    .scan_rows(class, query)?
-                    .map(|rows| vec![rows]),
+                Some(wanted) => queried.index_rows(class, query, wanted, &mut has_undecided)?,
+                None => queried.scan_rows(class, query)?.map(|rows| vec![rows]),
             };
             let Some(rows) = rows else { return Ok(None) };
             for mut rows in rows {
@@ -215,7 +225,7 @@ impl<'r> RowMerge<'r> {
                     range: ranges.len(),
                     ..Row::default()
                 };
-                if rows.read_next(&mut row, query.is_reversed)? {
+                if rows.read_next(&mut row, &queried.own, query.is_reversed)? {
                     current.push(Reverse(row));
                 }
                 ranges.push(rows);
@@ -225,6 +235,8 @@ impl<'r> RowMerge<'r> {
             ranges,
             rows_read: current.len() as u64,
             current,
+            partitions,
+            wanted: in_index.filter(|_| !has_undecided),
             is_reversed: query.is_reversed,
         }))
     }
@@ -240,12 +252,37 @@ impl<'r> RowMerge<'r> {
             return Ok(());
         };
         let rows = &mut self.ranges[first.0.range];
-        if rows.read_next(&mut first.0, self.is_reversed)? {
+        let own = &self.partitions[first.0.partition].own;
+        if rows.read_next(&mut first.0, own, self.is_reversed)? {
             self.rows_read += 1;
         } else {
             PeekMut::pop(first);
         }
         Ok(())
+    }
+
+    /// What the merge has searched so far, up to and including its [first](Self::first) row.
+    pub(super) fn span(&self, index: &Index) -> Span {
+        let Some(wanted) = &self.wanted else {
+            return Span::Class;
+        };
+        let searched = |Range { start, end }: Range<Vec<u8>>| match self.first() {
+            None => start..end,
+            Some(row) if self.is_reversed => {
+                let mut last = [&start[..1], &row.position].concat(); // with the section
+                invert(&mut last[1..]);
+                start.max(last)..end
+            }
+            Some(row) => {
+                let after_last = [&start[..1], &row.position, &[0]].concat();
+                start..end.min(after_last)
+            }
+        };
+        let matching = wanted.matching.iter().cloned().map(searched);
+        let undecided = wanted.undecided.iter().map(|(_, range)| range.clone());
+        let other_lists = wanted.heads.iter().skip(1).cloned().map(all_with);
+        let ranges = matching.chain(undecided).chain(other_lists);
+        Span::Rows(index.clone(), ranges.collect())
     }
 
     /// The number of rows that the merge has read from its partitions.
@@ -259,8 +296,24 @@ impl<'r> RowMerge<'r> {
 }
 
 impl PartitionRows<'_> {
-    /// Reads the next row into the buffers of `row`. Returns `false` after the last one.
-    fn read_next(&mut self, row: &mut Row, is_reversed: bool) -> Result<bool, OdgmError> {
+    /// Reads the next row into the buffers of `row`, and skips the stored rows of the objects in
+    /// `own`. Returns `false` after the last row.
+    fn read_next(
+        &mut self,
+        row: &mut Row,
+        own: &OwnWrites,
+        is_reversed: bool,
+    ) -> Result<bool, OdgmError> {
+        while self.read_any(row, is_reversed)? {
+            let is_visible = own.is_empty() || matches!(self, Self::Computed(_));
+            if is_visible || !own.contains_key(parse_row(&row.object)?.0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn read_any(&mut self, row: &mut Row, is_reversed: bool) -> Result<bool, OdgmError> {
         let mut fill = |position: &[u8], object: &[u8]| {
             position.clone_into(&mut row.position);
             object.clone_into(&mut row.object);
@@ -283,11 +336,12 @@ impl PartitionRows<'_> {
     }
 }
 
-impl Reader {
-    /// The head of an object that has a row.
-    pub(super) fn head_of_row(&self, class: ClassId, object: &ObjectId) -> Result<Head, OdgmError> {
-        self.head(class, object)?
-            .ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
+impl QueriedPartition {
+    /// The objects that exist after the uncommitted writes.
+    fn written_objects(&self) -> impl Iterator<Item = String> {
+        let writes = self.own.values();
+        let existing = writes.filter(|write| write.change != Change::Delete);
+        existing.map(|write| write.object.clone())
     }
 
     /// The rows that a query finds in an index that is built.
@@ -297,17 +351,19 @@ impl Reader {
         query: &QueryObjects,
         index: &StoredIndex,
         wanted: &IndexRanges,
+        has_undecided: &mut bool,
     ) -> Result<Vec<PartitionRows<'_>>, OdgmError> {
-        let state = self.scan_source();
-        let prefix = self.space().index_rows_prefix(class, index.number);
+        let state = self.reader.scan_source();
+        let prefix = self.reader.space().index_rows_prefix(class, index.number);
         let key = |rest: &[u8]| [&prefix, rest].concat();
         let stored = |range: &Range<Vec<u8>>| state.range(key(&range.start)..key(&range.end));
         let undecided = wanted
             .undecided
             .iter()
             .filter(|(bit, _)| index.list_bits & bit != 0);
-        let computed =
-            self.rows_of_undecided(class, query, undecided.map(|(_, range)| stored(range)))?;
+        let undecided = undecided_objects(undecided.map(|(_, range)| stored(range)))?;
+        *has_undecided |= !undecided.is_empty();
+        let computed = self.rows_outside_index(class, query, undecided)?;
 
         let prefix_bytes = prefix.len() + 1; // with the section
         let directed = |range: &Range<Vec<u8>>| match stored(range) {
@@ -330,29 +386,20 @@ impl Reader {
         Ok(ranges.chain(computed).collect())
     }
 
-    /// Computes the rows that a query finds among the objects of its [`undecided_rows`]. `None` if
-    /// there are no such objects.
-    fn rows_of_undecided<'u>(
+    /// Computes the rows that a query finds among the `objects` of its [`undecided_rows`], and
+    /// among the objects with uncommitted writes. `None` if there are no such objects.
+    fn rows_outside_index(
         &self,
         class: ClassId,
         query: &QueryObjects,
-        undecided: impl Iterator<Item = Records<'u>>,
+        mut objects: BTreeSet<String>,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let mut objects = BTreeSet::new();
-        for mut rows in undecided {
-            while objects.len() <= SCAN_OBJECTS_MAX
-                && let Some((_, value)) = rows.next_record()?
-            {
-                let (object, _) = parse_row_value(value)
-                    .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
-                objects.insert(object.to_owned());
-            }
-        }
+        let is_complete = objects.len() <= SCAN_OBJECTS_MAX;
+        objects.retain(|id| !self.own.contains_key(id));
+        objects.extend(self.written_objects());
         if objects.is_empty() {
             return Ok(None);
         }
-
-        let is_complete = objects.len() <= SCAN_OBJECTS_MAX;
         match self.compute_rows(class, query, objects)? {
             Some(rows) if is_complete => Ok(Some(rows)),
             _ => Err(too_many_long_lists(query)),
@@ -367,11 +414,15 @@ impl Reader {
         query: &QueryObjects,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
         // Scans have threads of their own, so large objects do not end them.
-        let (objects, more) = self.objects_within(class, "", "", SCAN_OBJECTS_MAX, usize::MAX)?;
+        let (objects, more) =
+            self.reader
+                .objects_within(class, "", "", SCAN_OBJECTS_MAX, usize::MAX)?;
         if more {
             return Ok(None);
         }
-        self.compute_rows(class, query, objects.into_iter().map(|entry| entry.id))
+        let stored = objects.into_iter().map(|entry| entry.id);
+        let unwritten = stored.filter(|id| !self.own.contains_key(id));
+        self.compute_rows(class, query, unwritten.chain(self.written_objects()))
     }
 
     /// Computes the rows that a query finds among these objects. `None` beyond [`SCAN_BYTES_MAX`].
@@ -390,17 +441,14 @@ impl Reader {
         let mut read_bytes = 0;
         let mut outdated = Vec::new();
         'objects: for object in objects {
-            let id =
-                ObjectId::parse(&object).map_err(|error| OdgmError::corrupt("an id", error))?;
-            let reader = self.clone().pin(class, &id)?;
-            let head = reader.head_of_row(class, &id)?;
-            if reader.is_outdated_in(&query.index, class, &id, &head)? {
-                outdated.push(id);
+            let queried = QueriedObject::read(&self.reader, &self.own, class, &object)?;
+            if queried.is_outdated_in(&query.index)? {
+                outdated.push(queried.id);
                 continue;
             }
             let mut values = Vec::new();
             for field in query.index.parsed_fields() {
-                let value = reader.value(class, &id, &head, field.key())?;
+                let value = queried.value(field.key())?;
                 read_bytes += value.as_deref().map_or(0, <[u8]>::len);
                 if read_bytes > SCAN_BYTES_MAX {
                     return Ok(None);
@@ -437,6 +485,21 @@ impl Reader {
         }
         Ok(Some(PartitionRows::Computed(rows.into())))
     }
+}
+
+/// The objects of some [`undecided_rows`], up to one more than [`SCAN_OBJECTS_MAX`].
+fn undecided_objects<'u>(
+    undecided: impl Iterator<Item = Records<'u>>,
+) -> Result<BTreeSet<String>, OdgmError> {
+    let mut objects = BTreeSet::new();
+    for mut rows in undecided {
+        while objects.len() <= SCAN_OBJECTS_MAX
+            && let Some((_, value)) = rows.next_record()?
+        {
+            objects.insert(parse_row(value)?.0.to_owned());
+        }
+    }
+    Ok(objects)
 }
 
 /// Checks that the position of a query has the values that its conditions select. With those of

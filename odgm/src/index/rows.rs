@@ -52,7 +52,7 @@ impl<'a> ObjectWrite<'a> {
     /// The value that it gives a field, which is `Some(None)` for a deletion. `None` if it does not
     /// name the field.
     #[expect(clippy::option_option, reason = "a write can be a deletion")]
-    fn value(self, key: &str) -> Option<Option<&'a [u8]>> {
+    pub(super) fn value(self, key: &str) -> Option<Option<&'a [u8]>> {
         match self.writes.iter().rfind(|write| write.key == key) {
             _ if self.change == Change::Delete => Some(None),
             Some(write) => Some(write.value.as_deref()),
@@ -222,6 +222,11 @@ fn state_versions(
         },
     );
     Ok([old, new])
+}
+
+/// Whether the fields that a change does not name keep their values.
+pub(super) fn keeps_fields(change: Change) -> bool {
+    matches!(change, Change::Keep | Change::Merge)
 }
 
 /// The values of an object after a write.

@@ -5,8 +5,8 @@
 
 use crate::error::OdgmError;
 
-const ESCAPE: u8 = 0x00;
-const ESCAPED_ZERO: u8 = 0xff;
+pub(crate) const ESCAPE: u8 = 0x00;
+pub(crate) const ESCAPED_ZERO: u8 = 0xff;
 const ESCAPED_END: u8 = 0x00;
 
 /// Appends escaped text and its end to a key.

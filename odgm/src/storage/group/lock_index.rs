@@ -110,6 +110,13 @@ impl LockIndex {
         following.take(limit).map(|(id, _)| id.clone()).collect()
     }
 
+    /// The locks whose invocation ids have this length, each with the id of the lock.
+    pub(crate) fn with_invocation_of(&self, bytes: usize) -> Vec<(u64, LockId)> {
+        let locks = self.published.read();
+        let found = (locks.objects.iter()).filter(|(_, header)| header.invocation.len() == bytes);
+        found.map(|(id, header)| (header.id, id.clone())).collect()
+    }
+
     pub(crate) fn objects_of(&self, invocation: &str) -> Vec<LockId> {
         let locks = self.published.read();
         locks

@@ -1,0 +1,136 @@
+//! The uncommitted writes of a transaction, which its own queries must see. A query hides the stored
+//! rows of these objects, and computes their rows as a scan does.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use oprc_types::catalog::Index;
+use oprc_types::id::{ClassId, ObjectId};
+use oprc_types::wire::{FieldWrite, Tag};
+
+use super::rows::{ObjectWrite, keeps_fields};
+use crate::error::OdgmError;
+use crate::objects::reader::Reader;
+use crate::records::{Change, Head};
+
+/// A change of one object that is not applied yet.
+#[derive(Debug, Clone)]
+pub struct PendingWrite {
+    /// The number of the object's class.
+    pub class: ClassId,
+    /// The id of the object.
+    pub object: String,
+    /// What happens to the object as a whole.
+    pub change: Change,
+    /// See [`crate::Commit::writes`].
+    pub writes: Vec<FieldWrite>,
+    /// See [`crate::Commit::cleared`].
+    pub cleared: Vec<String>,
+}
+
+impl PendingWrite {
+    pub(crate) fn borrowed(&self) -> ObjectWrite<'_> {
+        ObjectWrite {
+            class: self.class,
+            object: &self.object,
+            base: Tag::default(),
+            change: self.change,
+            writes: &self.writes,
+            cleared: &self.cleared,
+        }
+    }
+
+    /// Whether a field keeps its stored value.
+    pub fn keeps(&self, key: &str) -> bool {
+        self.borrowed().keeps(key)
+    }
+
+    /// The value of a field that the write does not [keep](Self::keeps).
+    pub fn written(&self, key: &str) -> Option<Bytes> {
+        let write = self.writes.iter().rfind(|write| write.key == key)?;
+        write.value.clone()
+    }
+}
+
+impl ObjectWrite<'_> {
+    /// Whether a field keeps its stored value.
+    pub fn keeps(self, key: &str) -> bool {
+        keeps_fields(self.change) && self.value(key).is_none()
+    }
+}
+
+/// The uncommitted writes to the objects of one class in one partition, by object id.
+pub(super) type OwnWrites = BTreeMap<String, PendingWrite>;
+
+/// An object as a query sees it: its stored state, below the uncommitted write if there is one.
+pub(super) struct QueriedObject<'a> {
+    reader: Reader,
+    class: ClassId,
+    pub(super) id: ObjectId,
+    /// `None` if the write creates the object.
+    head: Option<Head>,
+    write: Option<&'a PendingWrite>,
+}
+
+impl<'a> QueriedObject<'a> {
+    /// Reads an object that has a row or a write.
+    pub(super) fn read(
+        reader: &Reader,
+        own: &'a OwnWrites,
+        class: ClassId,
+        id: &str,
+    ) -> Result<Self, OdgmError> {
+        let write = own.get(id);
+        let id = ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
+        let reader = reader.clone().pin(class, &id)?;
+        let head = reader.head(class, &id)?;
+        if head.is_none() && write.is_none() {
+            return Err(OdgmError::corrupt(
+                "an index row",
+                "its object does not exist",
+            ));
+        }
+        Ok(Self {
+            reader,
+            class,
+            id,
+            head,
+            write,
+        })
+    }
+
+    /// The committed version.
+    pub(super) fn tag(&self) -> Tag {
+        self.head.map_or_else(Tag::default, |head| head.tag)
+    }
+
+    /// The value of a field, even if it has expired.
+    pub(super) fn value(&self, key: &str) -> Result<Option<Bytes>, OdgmError> {
+        match (self.write, &self.head) {
+            (Some(write), _) if !write.keeps(key) => Ok(write.written(key)),
+            (_, Some(head)) => self.reader.value(self.class, &self.id, head, key),
+            (_, None) => Ok(None),
+        }
+    }
+
+    /// When a field expires, in milliseconds since the Unix epoch.
+    pub(super) fn expiry_ms(&self, key: &str) -> Result<Option<u64>, OdgmError> {
+        match &self.head {
+            Some(head) if self.write.is_none_or(|write| write.keeps(key)) => {
+                self.reader.field_time(self.class, &self.id, head, key)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether the object needs an upgrade before `index` can tell where it belongs. A transaction
+    /// upgrades each object before it writes to the object.
+    pub(super) fn is_outdated_in(&self, index: &Index) -> Result<bool, OdgmError> {
+        match (&self.head, self.write) {
+            (Some(head), None) => self
+                .reader
+                .is_outdated_in(index, self.class, &self.id, head),
+            _ => Ok(false),
+        }
+    }
+}

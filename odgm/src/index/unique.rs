@@ -1,0 +1,143 @@
+//! The keys of unique indexes. The key of an object is its main row without its id, so the objects
+//! with one key have neighbouring rows.
+
+use bytes::Bytes;
+use oprc_types::catalog::Index;
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
+use oprc_types::scalar::Scalar;
+use oprc_types::wire::{ObjectEntry, QueryMatch, QueryObjects};
+
+use super::extent::Span;
+use super::keys::{MAIN_SECTION, all_with, has_missing_value, push_field, row_key};
+use super::own_writes::QueriedObject;
+use super::query::QueryReader;
+use super::query_rows::{RowMerge, parse_row};
+use crate::error::OdgmError;
+
+/// The key of an object in a unique index. `value` returns the content of a field. `None` if a
+/// value is missing, which exempts the object.
+///
+/// # Errors
+/// Those of `value`; `invalid` for a value that the index cannot compare exactly.
+pub fn unique_key(
+    index: &Index,
+    value: impl Fn(&str) -> Result<Option<Bytes>, Problem>,
+) -> Result<Option<Bytes>, Problem> {
+    let mut key = Vec::new();
+    for field in index.parsed_fields() {
+        let content = value(field.key())?;
+        let is_large = content.as_deref().map_or(0, <[u8]>::len) > INDEXED_VALUE_BYTES_MAX;
+        let fault = match push_field(&mut key, field, content.as_deref()) {
+            _ if is_large => format!("is in a field of more than {INDEXED_VALUE_BYTES_MAX} bytes"),
+            Scalar::List(_) | Scalar::Record => "is a list or a record".to_owned(),
+            Scalar::Text(text) if text.len() > INDEX_TEXT_BYTES_MAX => {
+                format!("has more than {INDEX_TEXT_BYTES_MAX} bytes")
+            }
+            Scalar::Number(number) if number.len() > INDEX_TEXT_BYTES_MAX => {
+                format!("has more than {INDEX_TEXT_BYTES_MAX} digits")
+            }
+            _ => continue,
+        };
+        let detail = format!(
+            "the unique index {} cannot compare {}, whose value {fault}",
+            index.name, field.path
+        );
+        return Err(Problem::new(Code::Invalid, detail)
+            .hint("index a short string, such as a hash of the value"));
+    }
+    Ok((!has_missing_value(index, &key)).then(|| key.into()))
+}
+
+/// The key in the position of an object that [`QueryReader::keys`] has returned.
+pub fn key_of_match(found: &QueryMatch) -> &[u8] {
+    let id_bytes = row_key(Vec::new(), &[], &found.object.id).len();
+    &found.position[..found.position.len().saturating_sub(id_bytes)]
+}
+
+impl Span {
+    /// The rows of the objects that have one of these keys.
+    pub fn of_keys(index: &Index, keys: &[Bytes]) -> Self {
+        let rows = |key: &Bytes| all_with([&[MAIN_SECTION], &key[..]].concat());
+        Self::Rows(index.clone(), keys.iter().map(rows).collect())
+    }
+}
+
+impl QueryReader {
+    /// Returns the objects that have one of these keys, with the key as their position. An object
+    /// whose key has expired, but is not deleted yet, has an `expires_in_ms` of 0. `None` if a
+    /// partition does not have the whole index.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn holders(
+        &self,
+        index: &Index,
+        keys: &[Bytes],
+    ) -> Result<Option<Vec<QueryMatch>>, OdgmError> {
+        let mut holders = Vec::new();
+        for partition in &self.partitions {
+            let Some(stored) = partition.built_index(self.class, index)? else {
+                return Ok(None);
+            };
+            let reader = &partition.reader;
+            let prefix = reader.space().index_rows_prefix(self.class, stored.number);
+            for key in keys {
+                let all = all_with([&prefix, &[MAIN_SECTION][..], key].concat());
+                let mut rows = reader.scan_source().range(all);
+                while let Some((_, value)) = rows.next_record()? {
+                    let (id, _) = parse_row(value)?;
+                    let object = QueriedObject::read(reader, &partition.own, self.class, id)?;
+                    let fields = index.parsed_fields().map(|field| field.key());
+                    let left_ms = self.time_left_ms(&object, fields)?;
+                    holders.push(QueryMatch {
+                        object: ObjectEntry {
+                            id: id.to_owned(),
+                            tag: object.tag(),
+                        },
+                        position: key.clone(),
+                        expires_in_ms: left_ms,
+                        ..QueryMatch::default()
+                    });
+                }
+            }
+        }
+        Ok(Some(holders))
+    }
+
+    /// Returns the next `items` objects that have a key in the index of `query`, and whether more
+    /// follow. `None` if a partition does not have the whole index.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn keys(
+        &self,
+        query: &QueryObjects,
+        items: usize,
+    ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
+        let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query)? else {
+            return Ok(None);
+        };
+        let mut page = Vec::new();
+        while page.len() < items
+            && let Some(row) = rows.first()
+        {
+            let (id, tag) = parse_row(&row.object)?;
+            page.push(QueryMatch {
+                object: ObjectEntry {
+                    id: id.to_owned(),
+                    tag: tag.unwrap_or_default(),
+                },
+                position: Bytes::copy_from_slice(&row.position),
+                ..QueryMatch::default()
+            });
+            rows.advance()?;
+        }
+        Ok(Some((page, rows.first().is_some())))
+    }
+}
+
+/// Whether an object that [`QueryReader::keys`] has returned lacks a value, and so is exempt.
+pub fn is_exempt(index: &Index, found: &QueryMatch) -> bool {
+    has_missing_value(index, key_of_match(found))
+}

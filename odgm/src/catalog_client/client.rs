@@ -199,13 +199,34 @@ impl Catalog {
         at_ms: u64,
     ) -> Result<(), Problem> {
         let lasting = current.indexes_at(at_ms + PREPARED_MS / 2);
-        if indexes.iter().all(|index| lasting.contains(index)) {
+        let enforced = current.unique_indexes(|| at_ms);
+        let is_ready =
+            |it: &Index| lasting.contains(it) && (!it.is_unique || enforced.contains(it));
+        if indexes.iter().all(is_ready) {
             return Ok(());
         }
         let record = PrepareIndexes {
             class: current.id,
             indexes: indexes.to_vec(),
             at_ms,
+        };
+        self.run(CatalogCommand::PrepareIndexes(record)).await
+    }
+
+    /// Ends prepared standby indexes at the time `at_ms`.
+    ///
+    /// # Errors
+    /// Those of [`Self::prepare_indexes`].
+    pub async fn drop_indexes(
+        &self,
+        class: ClassId,
+        indexes: Vec<Index>,
+        at_ms: u64,
+    ) -> Result<(), Problem> {
+        let record = PrepareIndexes {
+            class,
+            indexes,
+            at_ms: at_ms.saturating_sub(PREPARED_MS),
         };
         self.run(CatalogCommand::PrepareIndexes(record)).await
     }

@@ -27,6 +27,7 @@ use super::bytes_in_flight::BytesPermit;
 use super::entry_builder::{Content, EntryBuilder};
 use super::pending_entry::{Answer, CHECK_INTERVAL, answer_callers};
 use super::problems::{no_quorum, not_leader, proposal_failed};
+use crate::conflicts::IntentGuard;
 use crate::raft::Group;
 use crate::records::{ENTRY_COMMITS_MAX, SharedOperation};
 
@@ -55,6 +56,8 @@ pub(super) struct Submission {
     pub(super) bytes: usize,
     /// Its part of the bytes that its class may have in flight.
     pub(super) permit: Option<BytesPermit>,
+    /// Its commits in the conflict table.
+    pub(super) intent: Option<IntentGuard>,
     pub(super) caller: oneshot::Sender<Answer>,
 }
 
@@ -174,10 +177,12 @@ impl Proposer {
         let mut builder = EntryBuilder::new(self.group.now_ms(), self.group.expiry_lag_ms());
         let mut callers = Vec::with_capacity(entry.len());
         let mut permits = Vec::new();
+        let mut intents = Vec::with_capacity(entry.len());
         for submission in entry {
             builder.add(submission.content);
             callers.push(submission.caller);
             permits.extend(submission.permit);
+            intents.extend(submission.intent);
         }
         let (commits, reply_indexes) = builder.finish();
         let callers = callers.into_iter().zip(reply_indexes).collect();
@@ -193,6 +198,7 @@ impl Proposer {
         tokio::spawn(answered.map(move |()| drop((permit, permits))));
         let poison = self.group.poison().clone();
         let done = move |result: Result<_, _>| {
+            drop(intents); // before the callers' next reads
             let _ = sender.send(result.map_err(|error| proposal_failed(error, &poison)));
         };
         let command = SharedOperation::Commits(commits).into();
@@ -255,6 +261,7 @@ mod tests {
             assert!(
                 sender
                     .try_send(Submission {
+                        intent: None,
                         content: Content::Commits(commits),
                         bytes,
                         permit: None,

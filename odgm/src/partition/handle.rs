@@ -86,6 +86,7 @@ impl Partition {
     /// `false`, serves again, because the partition certainly stays.
     pub(crate) fn set_leaving(&self, is_leaving: bool) {
         self.is_leaving.store(is_leaving, Ordering::SeqCst);
+        self.raft().conflicts().forget_sessions();
     }
 
     pub(crate) fn state(&self) -> &Arc<ReplicaState> {
@@ -232,18 +233,27 @@ impl Partition {
         others: &[Arc<Self>],
         consistency: Consistency,
     ) -> QueryReader {
+        let states = self.confirmed_states(others, consistency);
+        QueryReader::snapshot(class, &self.state, &states).at(self.now_ms())
+    }
+
+    /// The states of those `others` for which a confirmation of this partition's leadership holds.
+    pub(super) fn confirmed_states<'a>(
+        &self,
+        others: &'a [Arc<Self>],
+        consistency: Consistency,
+    ) -> Vec<&'a ReplicaState> {
         // A partition that this host still serves after the confirmation had no other group, and so
         // no other leader, before it.
         let is_confirmed = |other: &Self| match consistency {
             Consistency::Stale => !other.has_left(),
             Consistency::Lease | Consistency::Linearizable => other.leader_term().is_ok(),
         };
-        let states: Vec<&ReplicaState> = others
+        others
             .iter()
             .filter(|other| Arc::ptr_eq(&self.log, &other.log) && is_confirmed(other))
             .map(|other| &*other.state)
-            .collect();
-        QueryReader::snapshot(class, &self.state, &states).at(self.now_ms())
+            .collect()
     }
 
     /// The newest revision of a class that has committed in this partition.

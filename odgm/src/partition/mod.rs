@@ -12,6 +12,7 @@ mod batch_proposer;
 mod bytes_in_flight;
 mod commit_growth;
 mod commit_work;
+pub(crate) mod conflicts;
 mod entry_builder;
 pub(crate) mod group_command;
 pub(crate) mod handle;

@@ -14,10 +14,12 @@ use tokio_util::sync::CancellationToken;
 use super::batch_proposer::Submission;
 use super::bytes_in_flight::{BytesPermit, SMALL_COMMIT_BYTES_MAX};
 use super::commit_work::{index_bytes, work_bytes};
+use super::conflicts::{CommitCheck, conflict, intent_writes};
 use super::entry_builder::Content;
 use super::handle::Partition;
 use super::pending_entry::{Answer, CHECK_INTERVAL};
 use super::problems::{no_quorum, stopped_while_pending, unconfirmed};
+use crate::conflicts::{GroupLocks, IntentGuard};
 use crate::error::OdgmError;
 use crate::index::rows::ObjectWrite;
 use crate::records::{
@@ -146,7 +148,7 @@ impl Partition {
         commit: Commit,
         others: Vec<OtherCommit>,
     ) -> Result<PendingCommit, Problem> {
-        self.enqueue(commit, others, Space::Granted).await
+        self.enqueue(commit, others, Space::Granted, None).await
     }
 
     /// Whether commits to this partition and to `other` can take effect together: they share a
@@ -166,7 +168,20 @@ impl Partition {
         commit: Commit,
         others: Vec<OtherCommit>,
     ) -> impl Future<Output = Result<PendingCommit, Problem>> {
-        self.enqueue(commit, others, Space::Needed)
+        self.enqueue(commit, others, Space::Needed, None)
+    }
+
+    /// Like [`Self::submit_together`], for commits that depend on a `check`.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`]; `yield` if the check fails. The commits have no effect then.
+    pub fn submit_checked(
+        &self,
+        commit: Commit,
+        others: Vec<OtherCommit>,
+        check: Option<CommitCheck>,
+    ) -> impl Future<Output = Result<PendingCommit, Problem>> {
+        self.enqueue(commit, others, Space::Needed, check)
     }
 
     /// Checks commits that take effect together, and queues them. The first one decides whose bytes
@@ -176,6 +191,7 @@ impl Partition {
         first: Commit,
         others: Vec<OtherCommit>,
         space: Space,
+        check: Option<CommitCheck>,
     ) -> impl Future<Output = Result<PendingCommit, Problem>> {
         // Outside the future, which would otherwise contain the large commit and be copied with it.
         let mut commits = Vec::with_capacity(1 + others.len());
@@ -215,8 +231,33 @@ impl Partition {
                     partition.note_large_fields(commit)?;
                 }
             }
+            let placed = || partitions().zip(commits.iter().map(|(_, commit)| commit));
+            let writes = placed().map(|(partition, commit)| (partition, ObjectWrite::of(commit)));
+            let writes = intent_writes(writes)?;
+            let states = self.log.group.partitions();
+            let session = check.as_ref().and_then(|check| {
+                let (id, reads) = check.session.as_ref()?;
+                let locks = GroupLocks {
+                    states: &states,
+                    decode: check.decode,
+                };
+                Some((locks, (id.as_str(), reads.as_slice()), commits[0].1.term))
+            });
+
+            let table = self.log.group.conflicts();
+            let Some(submitting) = table.begin_submission(session)? else {
+                return Err(conflict());
+            };
+            // A deployment turns a unique index on, then waits for the intents, and then looks for
+            // duplicates. So each commit has either probed that index, or is an intent by then.
+            let unique = placed().map(|(it, commit)| it.unique_indexes(commit.class).len());
+            if check.is_some_and(|check| check.unique_indexes != unique.sum::<usize>()) {
+                return Err(conflict());
+            }
+            let content = Content::Commits(commits);
+            let send = |intent| self.send(slot, content, bytes, permit, Some(intent));
             Ok(PendingCommit {
-                answer: self.send(slot, Content::Commits(commits), bytes, permit),
+                answer: submitting.finish(writes, send),
                 end: None,
                 poison: self.log.poison.clone(),
             })
@@ -244,7 +285,7 @@ impl Partition {
 
         let slot = self.queue_slot().await?;
         let content = Content::Command(self.id(), command);
-        match self.send(slot, content, bytes, permit).await {
+        match self.send(slot, content, bytes, permit, None).await {
             Ok(Answer::Command(reply)) => Ok(reply),
             Ok(Answer::Failed(problem)) => Err(*problem),
             Ok(Answer::Unconfirmed(_)) => Err(unconfirmed()),
@@ -264,12 +305,14 @@ impl Partition {
         content: Content,
         bytes: usize,
         permit: Option<BytesPermit>,
+        intent: Option<IntentGuard>,
     ) -> oneshot::Receiver<Answer> {
         let (caller, answer) = oneshot::channel();
         slot.send(Submission {
             content,
             bytes,
             permit,
+            intent,
             caller,
         });
         let queue = &self.log.commits;

@@ -24,12 +24,13 @@ use super::verification_state::{last_verification, put_verification};
 use crate::catalog::audit_log::AuditLog;
 use crate::catalog::records::CatalogEntry;
 use crate::catalog::{CatalogWrite, SharedCatalog, put_catalog};
+use crate::conflicts::ConflictTable;
 use crate::error::OdgmError;
 use crate::raft::log::log_codec;
 use crate::raft::types::{
     Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use crate::records::{AppliedRecord, VerificationRecord, VerifyReplicas};
+use crate::records::{AppliedRecord, SharedOperation, VerificationRecord, VerifyReplicas};
 use crate::storage::failure_latch::Poison;
 use crate::storage::{PartitionStates, ReplicaState};
 
@@ -67,6 +68,7 @@ pub(crate) struct EntryApplier {
     /// Whether the group has a snapshot to offer.
     is_snapshot_built: Arc<AtomicBool>,
     verifier: Arc<ReplicaVerifier>,
+    conflicts: Arc<ConflictTable>,
 }
 
 impl EntryApplier {
@@ -98,6 +100,7 @@ impl EntryApplier {
             // restart
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
             verifier: ReplicaVerifier::new(state),
+            conflicts: Arc::default(),
         };
 
         applier.publish_partitions();
@@ -125,6 +128,10 @@ impl EntryApplier {
 
     pub(crate) fn verifier(&self) -> &Arc<ReplicaVerifier> {
         &self.verifier
+    }
+
+    pub(crate) fn conflicts(&self) -> &Arc<ConflictTable> {
+        &self.conflicts
     }
 
     /// Replaces the catalog's copy in memory by the stored one.
@@ -168,7 +175,12 @@ impl EntryApplier {
                 let absent = || OdgmError::corrupt("an entry", "the catalog has no partitions");
                 let log = self.shared.as_mut().ok_or_else(absent)?;
                 let shared = shared.decoded()?;
-                log.apply(&mut batch, &shared, &entry.log_id, &self.membership)?
+                let reply = log.apply(&mut batch, &shared, &entry.log_id, &self.membership)?;
+                if !matches!(shared.operation, Some(SharedOperation::Commits(_))) {
+                    self.conflicts.begin_index_change();
+                }
+                self.conflicts.begin_entry(log.take_footprints());
+                reply
             }
             EntryPayload::Normal(Command::Catalog(change)) => {
                 return self.apply_catalog(batch, change, entry.log_id);
@@ -198,7 +210,9 @@ impl EntryApplier {
             && shared.publish()?
         {
             self.publish_partitions();
+            self.conflicts.forget_sessions();
         }
+        self.conflicts.end_entry();
         let term = at.leader_id.term;
         self.applied_term
             .send_if_modified(|applied| std::mem::replace(applied, term) != term);
@@ -319,6 +333,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
     ) -> Result<(), io::Error> {
         let applied = log_codec::applied_record(meta.last_log_id.as_ref(), &meta.last_membership);
         let state = self.state.clone();
+        self.conflicts.forget_sessions();
         let mut shared = self.shared.take();
         let install = move || -> Result<Option<SharedLog>, OdgmError> {
             match (snapshot, &mut shared) {

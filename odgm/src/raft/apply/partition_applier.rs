@@ -7,12 +7,13 @@ use tokio::sync::Notify;
 
 use crate::error::OdgmError;
 use crate::events::EventWriter;
+use crate::index::extent::Footprint;
 use crate::locks::ObjectLocks as _;
 use crate::messaging::{
     MessageTransaction, Messages, purge_schedules, purge_timers, send_parked_timers, settle_purged,
 };
 use crate::raft::types::LogId;
-use crate::records::{CommitBatch, CommitReply, IndexChange, PurgeClass};
+use crate::records::{CommitBatch, CommitReply, IndexChange, IndexOperation, PurgeClass};
 use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite, put_writes};
 use crate::storage::{ReplicaState, Wakeups};
 
@@ -27,6 +28,8 @@ pub(super) struct PartitionApplier {
     is_changed: bool,
     /// Notified when an entry has left garbage.
     garbage: Arc<Notify>,
+    /// What the current entry touches, for the conflict table.
+    pub(super) footprints: Vec<Footprint>,
 }
 
 impl PartitionApplier {
@@ -42,6 +45,7 @@ impl PartitionApplier {
             wakeups: Wakeups::default(),
             is_changed: true, // by a snapshot, or before the start
             garbage: garbage.clone(),
+            footprints: Vec::new(),
         })
     }
 
@@ -80,6 +84,13 @@ impl PartitionApplier {
         {
             self.garbage.notify_one();
         }
+        for write in applied.writes {
+            self.footprints.extend(match write {
+                StateWrite::Object(it) => Some(Footprint::of_object(it.class, it.id.to_owned())),
+                StateWrite::IndexRow(row) => Footprint::of_row(state, row)?,
+                _ => None,
+            });
+        }
         Ok(replies)
     }
 
@@ -106,6 +117,7 @@ impl PartitionApplier {
             }
         }
 
+        self.footprints.push(Footprint::of_class(purge.class));
         crate::purge::put_purge(state, batch, purge)?;
         self.wakeups = Messages(state).put(batch, messages);
         Ok(())
@@ -118,6 +130,10 @@ impl PartitionApplier {
         at: &LogId,
     ) -> Result<(), OdgmError> {
         self.is_changed = true;
+        // Later writes have no rows in an index that this drops.
+        if matches!(change.operation, Some(IndexOperation::Define(_))) {
+            self.footprints.push(Footprint::of_class(change.class));
+        }
         crate::index::put_index_change(&self.state, batch, change, numbers(at).position)
     }
 

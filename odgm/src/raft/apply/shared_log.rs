@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::partition_applier::{PartitionApplier, begin_commits};
 use super::snapshot::SnapshotTarget;
 use crate::error::OdgmError;
+use crate::index::extent::Footprint;
 use crate::raft::log::log_codec;
 use crate::raft::types::{LogId, Replies, Reply, StoredMembership};
 use crate::records::{
@@ -153,6 +154,12 @@ impl SharedLog {
             }
         }
         Ok(Reply::Commits(replies))
+    }
+
+    /// What the entry that was added last touches.
+    pub(super) fn take_footprints(&mut self) -> Vec<Footprint> {
+        let all = self.partitions.values_mut();
+        all.flat_map(|it| it.footprints.drain(..)).collect()
     }
 
     /// Adds the first partitions. A repeated entry has no effect.

@@ -18,6 +18,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::context::GroupContext;
 use crate::clock::PartitionClock;
+use crate::conflicts::ConflictTable;
 use crate::error::OdgmError;
 use crate::raft::apply::{EntryApplier, GroupKind, ReplicaVerifier, StatesByPartition};
 use crate::raft::config::{config, lease, quorum_timeout};
@@ -62,6 +63,7 @@ pub(crate) struct Group {
     hibernation: Arc<Hibernation>,
     peers: PeerStates,
     verifier: Arc<ReplicaVerifier>,
+    conflicts: Arc<ConflictTable>,
     partitions: watch::Receiver<StatesByPartition>,
     pub(crate) running_tasks: RunningTasks,
     _tasks: DropGuard,
@@ -121,6 +123,7 @@ impl Group {
         let applied_term = applier.applied_term();
         let partitions = applier.watch_partitions();
         let verifier = applier.verifier().clone();
+        let conflicts = applier.conflicts().clone();
         let has_vote = log.memory.lock().vote.is_some();
         let is_pristine = !has_vote && log.memory.lock().last.is_none();
         let failed = |operation| move |error: &dyn Display| OdgmError::raft(operation, id, error);
@@ -201,6 +204,7 @@ impl Group {
             hibernation,
             peers,
             verifier,
+            conflicts,
             partitions,
             running_tasks: RunningTasks::new(),
             _tasks: tasks.drop_guard(),
@@ -261,6 +265,10 @@ impl Group {
 
     pub(crate) fn verifier(&self) -> &Arc<ReplicaVerifier> {
         &self.verifier
+    }
+
+    pub(crate) fn conflicts(&self) -> &Arc<ConflictTable> {
+        &self.conflicts
     }
 
     pub(crate) fn clock(&self) -> &PartitionClock {

@@ -435,6 +435,7 @@ const fn default_hint(code: Code) -> &'static str {
         Code::Denied => "use credentials with this permission",
         Code::NotFound => "check the name; GET the parent path for a list of existing names",
         Code::Conflict => "read the current state, then decide whether to retry",
+        Code::UniqueViolation => "use a value that no other object has",
         Code::ReentrantCall => {
             "break the cycle of calls between objects, or send a message instead"
         }

@@ -166,6 +166,7 @@ impl InvocationRequest<'_> {
         headers.extend(address_of_visitor(&self.context.caller));
         let admission = self.context.caller.admission(self.address.class);
         Invoke {
+            session: None,
             class: self.address.class.shared(),
             object: self.address.object.map(ObjectId::shared),
             method: method.shared(),

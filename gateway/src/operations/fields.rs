@@ -74,6 +74,7 @@ pub(crate) async fn fetch(
 ) -> Result<FieldRead> {
     let consistency = context.state.consistency(consistency);
     let operation = |revision| ReadField {
+        session: None,
         class: class.to_string(),
         object: object.to_string(),
         key: key.to_string(),

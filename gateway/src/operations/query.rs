@@ -1,27 +1,28 @@
 //! Finds and counts objects by the values of their fields. A query reads one index in all groups,
 //! or lets the partitions scan their objects, and merges the results.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_mesh::listings::{ItemPage, Total, count_matches, find_page, partition_sets};
-use oprc_types::error::{Code, Execution};
+use oprc_mesh::listings::{Found, ItemPage, PlannedQuery, QueryHosts, Total};
+use oprc_types::catalog::CatalogView;
+use oprc_types::error::Code;
 use oprc_types::id::{ClassName, PartitionId};
-use oprc_types::indexes::ObjectQuery;
+use oprc_types::indexes::{ObjectQuery, QueryOutput, QueryRequest};
 use oprc_types::limits::QUERY_COUNT_MAX;
 use oprc_types::wire::{
-    Condition, Consistency, CountObjects, QueryCount, QueryMatch, QueryObjects, QueryPage,
+    Condition, Consistency, CountObjects, EndSession, QueryCount, QueryMatch, QueryObjects,
+    QueryPage,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::listing::grid_of;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::ListingKind;
 use crate::http::page_token::{decode_position, encode_position};
-
-/// When a client may repeat a query whose index is being built.
-const BUILD_RETRY_MS: u64 = 1_000;
 
 /// The number of objects that a query finds.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -45,11 +46,30 @@ pub(crate) fn next_cursor(page: &ItemPage<QueryMatch>) -> Option<String> {
     last.map(|last| encode_position(ListingKind::Query, &last.position))
 }
 
-/// Reads a page of the objects that a query finds.
+/// Runs the query of a client.
 ///
 /// # Errors
 /// `invalid` for a malformed query or a scan beyond its limits, `unavailable` while the index is
 /// being built.
+pub(crate) async fn run(
+    context: &Context,
+    class: &ClassName,
+    request: QueryRequest,
+    consistency: Option<Consistency>,
+) -> Result<Found> {
+    // before the wait: decoded lists take far more memory than their request counts
+    request.query.check_limits()?;
+    let (view, deployed) = context.find_class(class).await?;
+    let consistency = context.state.consistency(consistency);
+    let query = PlannedQuery::new(request, &deployed, &view, consistency)?;
+    let hosts = ClassHosts { context, class };
+    Box::pin(query.run_alone(&hosts, context.deadline.at)).await
+}
+
+/// Reads a page of the objects that a query finds.
+///
+/// # Errors
+/// Those of [`run`].
 pub(crate) async fn find(
     context: &Context,
     class: &ClassName,
@@ -57,26 +77,18 @@ pub(crate) async fn find(
     limit: usize,
     consistency: Option<Consistency>,
 ) -> Result<ItemPage<QueryMatch>> {
-    let (plan, sets) = plan_query(context, class, query, consistency).await?;
-    let plan = &plan;
-    let send = |partition, query| async move {
-        let page = query_group(context, class, partition, query).await?;
-        if page.is_built {
-            Ok(page)
-        } else {
-            Err(index_not_ready(class, plan))
-        }
-    };
-    let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
-    plan.end_page(&mut page.items);
-    Ok(page)
+    let request = QueryRequest::new(query, QueryOutput::Page(limit), true);
+    match run(context, class, request, consistency).await? {
+        Found::Objects(page) => Ok(page),
+        Found::Count(..) => Err(other_result()),
+    }
 }
 
 /// Counts the objects of a class that meet all conditions, up to [`QUERY_COUNT_MAX`]. Returns the
 /// maximum age of the data, too.
 ///
 /// # Errors
-/// As [`find`].
+/// Those of [`run`].
 pub(crate) async fn count_objects(
     context: &Context,
     class: &ClassName,
@@ -87,65 +99,65 @@ pub(crate) async fn count_objects(
         conditions,
         ..ObjectQuery::default()
     };
-    let (plan, sets) = plan_query(context, class, query, consistency).await?;
-    let send = |partition, query| count_in_group(context, class, partition, query);
-    let (Total { count, more }, stale_ms) =
-        count_matches(&plan, sets, QUERY_COUNT_MAX, send).await?;
-    Ok((ObjectCount { count, more }, stale_ms))
-}
-
-/// Returns the result of [`ObjectQuery::plan`], and the [`partition_sets`] to read.
-async fn plan_query(
-    context: &Context,
-    class: &ClassName,
-    query: ObjectQuery,
-    consistency: Option<Consistency>,
-) -> Result<(QueryObjects, Vec<Vec<PartitionId>>)> {
-    // before the wait: decoded lists take far more memory than their request counts
-    query.check_limits()?;
-    let (view, deployed) = context.find_class(class).await?;
-    let plan = QueryObjects {
-        consistency: context.state.consistency(consistency) as i32,
-        ..query.plan(&deployed, view.version())?
-    };
-    let sets = partition_sets(grid_of(&view, &deployed)?, &plan);
-    Ok((plan, sets))
-}
-
-/// Counts in the group of `partition`.
-async fn count_in_group(
-    context: &Context,
-    class: &ClassName,
-    partition: PartitionId,
-    query: QueryObjects,
-) -> Result<QueryCount> {
-    let target = Target::partition_read(class, partition, query.consistency());
-    let operation = |revision| {
-        CountObjects(QueryObjects {
-            revision,
-            ..query.clone()
-        })
-    };
-    let counted = context.call(target, Idempotency::Safe, operation).await?;
-    if !counted.is_built {
-        return Err(index_not_ready(class, &query));
+    let request = QueryRequest::new(query, QueryOutput::Count(QUERY_COUNT_MAX), true);
+    match run(context, class, request, consistency).await? {
+        Found::Count(Total { count, more }, stale_ms) => {
+            Ok((ObjectCount { count, more }, stale_ms))
+        }
+        Found::Objects(_) => Err(other_result()),
     }
-    Ok(counted)
 }
 
-/// The error of a query that needs an index which a partition does not have: `invalid` for a scan
-/// beyond its limits, `unavailable` while the index is being built.
-fn index_not_ready(class: &ClassName, query: &QueryObjects) -> ApiError {
-    if query.is_scan {
-        return query.scan_too_large().into();
+fn other_result() -> ApiError {
+    ApiError::new(Code::Internal, "the query has a result of another kind")
+}
+
+/// The hosts of a class, as one request of a client reaches them.
+struct ClassHosts<'a> {
+    context: &'a Context,
+    class: &'a ClassName,
+}
+
+impl QueryHosts for ClassHosts<'_> {
+    type Error = ApiError;
+
+    fn page(
+        &self,
+        partition: PartitionId,
+        query: QueryObjects,
+    ) -> BoxFuture<'_, Result<QueryPage>> {
+        Box::pin(query_group(self.context, self.class, partition, query))
     }
-    let detail = format!("the index {} of the class is being built", query.index.name);
-    ApiError::new(Code::Unavailable, detail)
-        .execution(Execution::NotRun)
-        .retry_after_ms(BUILD_RETRY_MS)
-        .hint(format!(
-            "repeat the query later; `oprc class describe {class}` shows the state of the index"
-        ))
+
+    fn count(
+        &self,
+        partition: PartitionId,
+        query: QueryObjects,
+    ) -> BoxFuture<'_, Result<QueryCount>> {
+        let target = Target::partition_read(self.class, partition, query.consistency());
+        let operation = move |revision| {
+            CountObjects(QueryObjects {
+                revision,
+                ..query.clone()
+            })
+        };
+        Box::pin(self.context.call(target, Idempotency::Safe, operation))
+    }
+
+    fn end_session(&self, request: EndSession) -> BoxFuture<'_, bool> {
+        let target = Target::Partition(request.partition);
+        let operation = move |_| request.clone();
+        let ended = self.context.call(target, Idempotency::Safe, operation);
+        Box::pin(async move { ended.await.is_ok_and(|ended| ended.is_valid) })
+    }
+
+    fn catalog(&self) -> Arc<CatalogView> {
+        self.context.state.catalog()
+    }
+
+    fn code(error: &ApiError) -> Code {
+        error.problem().kind()
+    }
 }
 
 /// Reads a page from the group of `partition`.

@@ -11,7 +11,7 @@ use oprc_types::wire::{QueryCount, QueryObjects};
 use super::merged_pages::{PARALLEL_QUERIES_MAX, PartialAnswer, Staleness};
 use super::query_fan_out::read_partitions;
 
-/// The result of [`count_matches`].
+/// The result of a count.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Total {
     /// The number of objects.
@@ -28,7 +28,7 @@ pub struct Total {
 ///
 /// # Errors
 /// Those of [`read_partitions`].
-pub async fn count_matches<E, F>(
+pub(super) async fn count_matches<E, F>(
     plan: &QueryObjects,
     sets: Vec<Vec<PartitionId>>,
     most: u64,

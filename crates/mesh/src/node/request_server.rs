@@ -67,7 +67,9 @@ impl RequestKind {
         let depth = op.and_then(Op::call).map_or(0, |call| call.chain.len());
         match op {
             _ if TrafficClass::of(op) == TrafficClass::Control => Self::Control,
-            Some(Op::Transaction(_) | Op::AwaitObject(_)) if depth == 0 => Self::TurnStep,
+            Some(Op::Transaction(_) | Op::AwaitObject(_) | Op::EndSession(_)) if depth == 0 => {
+                Self::TurnStep
+            }
             Some(Op::ReadEvents(_) | Op::ReadResponse(_) | Op::WriteUpload(_)) => Self::Poll,
             Some(Op::ReadLogs(read)) if read.wait_ms > 0 => Self::Poll,
             Some(Op::ReadInvocation(read)) if read.wait_ms > 0 => Self::Poll,

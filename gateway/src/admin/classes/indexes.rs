@@ -79,11 +79,8 @@ pub(super) async fn describe_indexes(
 
 async fn read_state(context: &Context, name: &ClassName, grid: &Grid, index: &Index) -> IndexState {
     let plan = QueryObjects {
-        class: name.to_string(),
-        index: index.clone(),
-        limit: 0,
         consistency: context.state.consistency(None) as i32,
-        ..QueryObjects::default()
+        ..QueryObjects::of_index_state(name.to_string(), index.clone())
     };
     let send = |partition, query| query_group(context, name, partition, query);
     let mut queries = Vec::new();

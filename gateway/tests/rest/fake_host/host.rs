@@ -373,6 +373,9 @@ impl FakeHost {
             Op::ChangeGrid(_) => Answer::GridChanged(revision()),
             Op::Finalize(_) => Answer::Finalized(oprc_types::wire::Finalized::default()),
             Op::RecordIssuer(_) => Answer::IssuerRecorded(revision()),
+            Op::EndSession(_) => {
+                Answer::SessionEnded(oprc_types::wire::SessionEnded { is_valid: true })
+            }
             Op::SplitGroup(_) => Answer::GroupSplit(revision()),
             Op::Peer(_)
             | Op::CancelCall(_)

@@ -61,7 +61,8 @@ impl AttemptResult {
 }
 
 /// Why a turn ran again: the values of the label `cause`.
-pub(crate) const RETRY_CAUSES: [&str; 5] = ["term", "base", "revision", "settled", "held"];
+pub(crate) const RETRY_CAUSES: [&str; 6] =
+    ["term", "base", "revision", "settled", "held", "conflict"];
 
 /// The counters of one host.
 #[derive(Default)]
@@ -100,6 +101,11 @@ impl Metrics {
             Rejection::Locked | Rejection::LockEnded | Rejection::TooManyLocks => 4,
         };
         self.retries[cause].increment();
+    }
+
+    /// Records that a run is retried, because another run has changed what it has read.
+    pub(crate) fn record_conflict(&self) {
+        self.retries[5].increment();
     }
 
     /// Records an attempt to deliver a message.

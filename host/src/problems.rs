@@ -50,6 +50,7 @@ pub(crate) fn is_outcome(problem: &Problem) -> bool {
             | Code::WriteLimit
             | Code::WallLimit
             | Code::PayloadTooLarge
+            | Code::UniqueViolation
             // an atomic method that was rolled back
             | Code::Conflict
     )

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use oprc_odgm::{Commit, MessageClient, ObjectWrite, Partition, TimerTotals};
+use oprc_odgm::{Commit, MessageClient, Partition, TimerTotals};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, NodeId, ObjectId, PartitionId};
 use oprc_types::limits::{
@@ -27,6 +27,7 @@ use crate::commit::triggers::{ReadBudget, TriggeringEvent};
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
 use crate::durable::registry::LockKey;
+use crate::grid::running_writes::OwnWrite;
 use crate::mailbox::MailboxTicket;
 use crate::turn::message_clients::add_client;
 use crate::turn::request::TurnSource;
@@ -122,6 +123,26 @@ impl LocalBranches {
                 }
             }
         }
+    }
+
+    /// What a transaction has written to the objects of a class on which no call runs.
+    pub(super) fn writes_of(&self, transaction: &str, class: ClassId) -> Vec<OwnWrite> {
+        let by_key = self.by_key.lock();
+        let branches = by_key.iter().filter(|((id, _), _)| id == transaction);
+        let branches: Vec<_> = branches.map(|(_, branch)| branch.clone()).collect();
+        drop(by_key);
+
+        let mut writes = Vec::new();
+        for branch in branches {
+            if let BranchState::Open { objects, .. } = &*branch.state.lock() {
+                let all = objects.values().flatten();
+                let of_class = all.filter(|locked| locked.snapshot.location.class == class);
+                writes.extend(
+                    of_class.filter_map(|it| OwnWrite::new(&it.snapshot, &it.changes.fields)),
+                );
+            }
+        }
+        writes
     }
 
     /// Adds the objects of a branch that wait for the decision.
@@ -456,14 +477,7 @@ impl EntryBudget {
         write_set: &WriteSet,
     ) -> Result<(), Problem> {
         let partition = &snapshot.location.partition;
-        let index_bytes = partition.index_bytes(ObjectWrite {
-            class: snapshot.location.class,
-            object: snapshot.object.as_str(),
-            base: snapshot.base(),
-            change: write_set.change.change,
-            writes: &write_set.change.writes,
-            cleared: &write_set.change.cleared,
-        })?;
+        let index_bytes = partition.index_bytes(write_set.object_write(snapshot))?;
 
         let bytes = write_set.bytes();
         self.written += bytes;

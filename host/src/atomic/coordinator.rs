@@ -7,7 +7,7 @@ use oprc_odgm::{BeginLock, Commit, LockChange};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, NodeId, ObjectId};
-use oprc_types::wire::{Branch, Invoke, PrepareBranch, Transaction, TurnAge};
+use oprc_types::wire::{Branch, Invoke, PrepareBranch, Transaction, TurnAge, UniqueChange};
 use prost::Message as _;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -16,6 +16,7 @@ use super::branch::{EntryBudget, LockedObject, check_timers, unique_id};
 use super::transaction_scope::{
     AtomicMethod, RunningTransaction, TransactionScope, Transactions, step_op,
 };
+use super::validation::{Committer, PreparedBranches, check_not_reserved};
 use crate::commit::proposal::{
     CommitResult, ParticipantTurn, Participants, commit_together, empty_commit,
 };
@@ -61,6 +62,7 @@ impl Transactions {
             node: self.node.0,
             age,
             left_ms: snapshot.location.limits.wall_ms,
+            reserve_ms: snapshot.reserve_ms,
         };
         let method = AtomicMethod {
             class: snapshot.location.class,
@@ -76,7 +78,8 @@ impl TransactionScope {
     /// `has_failed`, nothing that it called is changed, but what it read must be current.
     ///
     /// # Errors
-    /// Those of [`crate::commit::proposal::commit_together`]; `write-limit`; `overloaded`.
+    /// Those of [`crate::commit::proposal::commit_together`]; `write-limit`; `overloaded`; those of
+    /// [`Committer::clear`].
     pub(crate) async fn commit(
         &self,
         request: &TurnRequest<'_>,
@@ -141,15 +144,33 @@ impl TransactionScope {
             turns => participants.turns = turns?,
         }
 
+        let others = participants.turns.iter();
+        let others = others.map(|turn| (&*turn.snapshot, &turn.write_set));
+        let turns: Vec<_> = [(snapshot, &write_set)].into_iter().chain(others).collect();
+        check_not_reserved(&turns, request.age)?;
+
+        let mut unique = Vec::new();
         if !awaiting.is_empty() {
             let prepared = Box::pin(self.prepare_all(awaiting, reads_only, request.deadline));
-            awaiting = match prepared.await {
-                Ok(awaiting) => awaiting,
+            (awaiting, unique) = match prepared.await {
+                Ok(prepared) => prepared,
                 Err(problem) if may_run_again(&problem) => return Ok(run_again(snapshot)),
                 Err(problem) => return Err(problem),
             };
         }
         failpoint("after-prepare");
+
+        let committer = Committer {
+            client: &host.objects,
+            age: request.age,
+            deadline: request.deadline,
+            session: self.session().map(Arc::as_ref),
+            prepared: (!awaiting.is_empty()).then(|| PreparedBranches {
+                transaction: &transaction.id,
+                unique,
+            }),
+        };
+        participants.clearance = committer.clear(&turns).await?;
 
         let mut record = None;
         if !awaiting.is_empty() {
@@ -189,13 +210,13 @@ impl TransactionScope {
     }
 
     /// Prepares the branches that need entries of their own. Returns those that wait for the
-    /// decision.
+    /// decision, and what they change in unique indexes.
     async fn prepare_all(
         &self,
         branches: Vec<Branch>,
         reads_only: bool,
         until: Instant,
-    ) -> Result<Vec<Branch>, Problem> {
+    ) -> Result<(Vec<Branch>, Vec<UniqueChange>), Problem> {
         let prepare = |branch: Branch| async move {
             let step = PrepareBranch { branch, reads_only };
             let node = NodeId(branch.node);
@@ -203,10 +224,11 @@ impl TransactionScope {
             let prepared = self.host.objects.mesh.request(node, op, until).await;
             // Whatever has become of it, nothing has taken effect.
             let prepared = prepared.map_err(|problem| problem.with_execution(Execution::NotRun))?;
-            Ok::<_, Problem>(prepared.awaits_decision.then_some(branch))
+            Ok::<_, Problem>((prepared.awaits_decision.then_some(branch), prepared.unique))
         };
         let prepared = try_join_all(branches.into_iter().map(prepare)).await?;
-        Ok(prepared.into_iter().flatten().collect())
+        let (awaiting, unique): (Vec<_>, Vec<_>) = prepared.into_iter().unzip();
+        Ok((awaiting.into_iter().flatten().collect(), unique.concat()))
     }
 }
 

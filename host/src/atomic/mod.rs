@@ -17,10 +17,16 @@
 //! deleted when all have committed. A branch that hears nothing asks the coordinator's partition.
 //! If that has no record and does not run the method any longer, the transaction has rolled back
 //! (presumed abort, Mohan and Lindsay 1983).
+//!
+//! Queries take no locks. They see the transaction's [`own_writes`], and [`validation`] checks before
+//! the commit that their results still hold.
 
 pub(crate) mod branch;
 mod coordinator;
 pub(crate) mod grid_drain;
+mod own_writes;
 pub(crate) mod recovery;
 pub(crate) mod transaction_scope;
 pub(crate) mod two_phase;
+pub(crate) mod unique_keys;
+pub(crate) mod validation;

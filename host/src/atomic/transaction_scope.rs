@@ -12,7 +12,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassId, NodeId, ObjectId, PartitionId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{
-    Branch, CalledInTransaction, FinishBranch, InTransaction, Invoke, Transaction,
+    Branch, CalledInTransaction, FinishBranch, InTransaction, Invoke, ReadSession, Transaction,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::branch::{LocalBranches, check_items, lost_branch, too_many_objects};
 use crate::durable::registry::DurableTurns;
 use crate::grid::object_client::ObjectClient;
+use crate::grid::sessions::{LazySession, RunSession, SessionKind};
 use crate::mailbox::wait_die::CallingTurn;
 use crate::turn::object_location::ObjectLocator;
 
@@ -33,6 +34,7 @@ pub(crate) struct TransactionScope {
     pub(crate) host: Arc<Transactions>,
     /// `None` for a call.
     method: Option<AtomicMethod>,
+    session: LazySession,
 }
 
 /// The branches that the calls of a run have used.
@@ -156,6 +158,13 @@ impl TransactionScope {
     /// What ends the run: a host has lost the changes of earlier calls, or the transaction has too
     /// many objects or changes.
     pub(crate) fn add_call(&self, called: &CalledInTransaction) -> Result<(), Problem> {
+        if !called.reads.is_empty()
+            && let Some(opened) = self
+                .session
+                .open_known(&self.host.objects, &self.transaction.id)
+        {
+            opened.session.add(&called.reads);
+        }
         let mut used = self.used.lock();
         used.awaits_answer = false;
         used.has_written |= called.has_written;
@@ -163,6 +172,16 @@ impl TransactionScope {
         let added = used.add(&called.branches);
         used.must_roll_back |= added.is_err();
         added
+    }
+
+    /// Returns the session of the transaction's reads, and begins it if necessary.
+    pub(crate) fn open_session(&self) -> Option<&Arc<RunSession>> {
+        self.session.open(&self.host.objects, &self.transaction.id)
+    }
+
+    /// The session of the transaction's reads, if this run or its calls have made any.
+    pub(crate) fn session(&self) -> Option<&Arc<RunSession>> {
+        self.session.opened()
     }
 
     /// Whether a call has changed something.
@@ -262,7 +281,14 @@ impl Transactions {
         transaction: Transaction,
         method: Option<AtomicMethod>,
     ) -> Arc<TransactionScope> {
+        let request = ReadSession {
+            age: transaction.age,
+            left_ms: transaction.left_ms,
+            reserve_ms: transaction.reserve_ms,
+            ..ReadSession::default()
+        };
         Arc::new(TransactionScope {
+            session: LazySession::planned(SessionKind::Transaction, request, method.is_none()),
             transaction,
             used: Mutex::default(),
             host: self.clone(),

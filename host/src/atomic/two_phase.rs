@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    Change, Commit, CommitReply, LockChange, MessageEffects, OtherCommit, Partition, Rejection,
+    Change, Commit, CommitCheck, CommitReply, LockChange, MessageEffects, OtherCommit, Partition,
+    Rejection,
 };
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId, PartitionId};
@@ -19,6 +20,8 @@ use tokio_util::task::TaskTracker;
 use super::branch::{EntryBudget, PreparedObject, check_timers, lost_branch};
 use super::coordinator::begin_lock;
 use super::transaction_scope::Transactions;
+use super::unique_keys::UniqueChanges;
+use super::validation::check_not_reserved;
 use crate::commit::proposal::{ParticipantTurn, Proposal, commit_of};
 use crate::commit::write_set::WriteSet;
 use crate::durable::lock_record::{LockRecord, PreparedChange, TransactionRecord};
@@ -53,6 +56,7 @@ pub(crate) async fn prepare(
         objects.push((object.into_turn(reads_only, &mut budget)?, call));
     }
 
+    let mut unique = Vec::new();
     if reads_only {
         for (mut turn, _) in objects {
             if !is_current(&turn.snapshot, &mut turn.ticket, Consistency::Linearizable).await? {
@@ -61,12 +65,18 @@ pub(crate) async fn prepare(
         }
     } else {
         check_timers(objects.iter().map(|(turn, _)| &*turn.snapshot))?;
-        let prepared = store(host, &transaction, objects).await?;
+        let turns = objects.iter().map(|(it, _)| (&*it.snapshot, &it.write_set));
+        let turns: Vec<_> = turns.collect();
+        check_not_reserved(&turns, transaction.age)?;
+        let keys = UniqueChanges::of(&turns)?;
+        let prepared = store(host, &transaction, objects, keys.commit_check()).await?;
+        unique = keys.changes;
         host.branches
             .add_prepared(transaction, branch.partition, prepared);
     }
     Ok(BranchPrepared {
         awaits_decision: !reads_only,
+        unique,
     })
 }
 
@@ -76,6 +86,7 @@ async fn store(
     host: &Transactions,
     transaction: &Transaction,
     objects: Vec<(ParticipantTurn, Invoke)>,
+    check: CommitCheck,
 ) -> Result<Vec<PreparedObject>, Problem> {
     let (first, _) = objects.first().ok_or_else(lost_branch)?;
     let partition = &first.snapshot.location.partition.clone();
@@ -112,7 +123,15 @@ async fn store(
     }
 
     let tickets = prepared.iter().map(|object| &object.ticket).collect();
-    match submit(&host.durable.tasks, partition, tickets, commits).await? {
+    match submit(
+        &host.durable.tasks,
+        partition,
+        tickets,
+        commits,
+        Some(check),
+    )
+    .await?
+    {
         CommitReply::Committed(_) => Ok(prepared),
         CommitReply::Rejected(Rejection::TooManyLocks) => {
             let classes: BTreeSet<_> = prepared
@@ -220,7 +239,7 @@ pub(crate) async fn end_locks(
         commits.push(commit);
     }
 
-    match submit(&host.durable.tasks, partition, tickets, commits).await? {
+    match submit(&host.durable.tasks, partition, tickets, commits, None).await? {
         CommitReply::Committed(_) => Ok(()),
         // Another host has ended it. Among several objects, the others may still be locked.
         CommitReply::Rejected(Rejection::LockEnded) if is_single => Ok(()),
@@ -241,6 +260,7 @@ async fn submit(
     partition: &Arc<Partition>,
     tickets: Vec<&MailboxTicket>,
     commits: Vec<Commit>,
+    check: Option<CommitCheck>,
 ) -> Result<CommitReply, Problem> {
     debug_assert!(
         tickets.iter().all(|ticket| ticket.has_turn()),
@@ -262,7 +282,7 @@ async fn submit(
     let pending = if matches!(commit.lock_change, Some(LockChange::End(_))) {
         partition.submit_prepared(commit, others).await?
     } else {
-        partition.submit_together(commit, others).await?
+        partition.submit_checked(commit, others, check).await?
     };
 
     let mut proposal = Proposal::new(pending);

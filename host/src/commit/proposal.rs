@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, Erasure, Head, OtherCommit, Partition, PendingCommit, Rejection,
-    StoredOutcome, is_time_record,
+    Change, Commit, CommitCheck, CommitReply, Erasure, Head, IntentGuard, OtherCommit, Partition,
+    PendingCommit, Rejection, StoredOutcome, is_time_record,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
@@ -49,6 +49,26 @@ pub(crate) struct Participants {
     pub(crate) record: Option<Commit>,
     /// Dropped when the commit is decided.
     pub(crate) until_decided: Option<Box<dyn Any + Send>>,
+    /// The default suffices for a commit that changes no field.
+    pub(crate) clearance: Clearance,
+}
+
+/// The proof that a commit has passed the checks against other runs.
+#[derive(Default)]
+pub(crate) struct Clearance {
+    /// What is left to check when the commit is queued.
+    pub(crate) check: Option<CommitCheck>,
+    /// They stay published until the commit is decided.
+    pub(crate) intents: Vec<IntentGuard>,
+}
+
+impl From<Clearance> for Participants {
+    fn from(clearance: Clearance) -> Self {
+        Self {
+            clearance,
+            ..Self::default()
+        }
+    }
 }
 
 /// One of [`Participants`].
@@ -104,7 +124,7 @@ pub(crate) fn commit_of(snapshot: &TurnSnapshot, write_set: WriteSet, invocation
 ///
 /// # Errors
 /// `not-leader`, `no-quorum` or `unavailable`, each with whether the commit may have taken effect;
-/// `idempotency-mismatch`.
+/// `idempotency-mismatch`; `yield` if the check of its [`Clearance`] fails.
 pub(crate) fn commit_together(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
@@ -162,6 +182,7 @@ struct PlannedEntry {
     other_commits: Vec<OtherCommit>,
     other_turns: Vec<(MailboxTicket, Box<TurnSnapshot>, VisibleChange)>,
     until_decided: Option<Box<dyn Any + Send>>,
+    clearance: Clearance,
 }
 
 impl PlannedEntry {
@@ -195,6 +216,7 @@ impl PlannedEntry {
             other_commits,
             other_turns,
             until_decided: participants.until_decided,
+            clearance: participants.clearance,
         }))
     }
 
@@ -219,9 +241,11 @@ async fn propose(
     }
 
     let partition = &snapshot.location.partition;
-    let submitted = partition.submit_together(entry.commit, entry.other_commits);
+    let submitted =
+        partition.submit_checked(entry.commit, entry.other_commits, entry.clearance.check);
     let mut proposal = Proposal::new(submitted.await?);
     proposal.until_decided = entry.until_decided;
+    proposal.intents = entry.clearance.intents;
     proposal.foreseen = entry.visible.next_head.map(|head| head.tag);
     let invocation = key.map_or("", IdempotencyKey::invocation);
     proposal.add(ticket, snapshot, entry.visible, invocation);
@@ -282,6 +306,8 @@ impl VisibleChange {
 pub(crate) struct Proposal {
     /// Dropped when the entry has taken effect, or no longer can.
     until_decided: Option<Box<dyn Any + Send>>,
+    /// The same holds for these.
+    intents: Vec<IntentGuard>,
     commits: Vec<(Arc<Mailbox>, Arc<InFlightCommit>)>,
     /// The version of the first object that its next turn builds on.
     foreseen: Option<Tag>,
@@ -292,6 +318,7 @@ impl Proposal {
     pub(crate) fn new(pending: PendingCommit) -> Self {
         Self {
             until_decided: None,
+            intents: Vec::new(),
             commits: Vec::new(),
             foreseen: None,
             pending,
@@ -362,7 +389,7 @@ impl Proposal {
         for (mailbox, commit) in &self.commits {
             mailbox.pipeline().complete(commit, false);
         }
-        drop(self.until_decided);
+        drop((self.until_decided, self.intents));
     }
 
     /// Waits for the reply on behalf of a caller that is gone.

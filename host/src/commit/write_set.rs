@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use oprc_odgm::{
     Change, CommitOutcome, Connection, Head, LockChange, Message, MessageEffects, MessageKind,
-    OutgoingMessage, Progress, ReleasedCall, SettleAction, SettleMessage, StoredResult,
-    TimerTotals, is_time_record, shortened_problem,
+    ObjectWrite, OutgoingMessage, Progress, ReleasedCall, SettleAction, SettleMessage,
+    StoredResult, TimerTotals, is_time_record, shortened_problem,
 };
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
@@ -366,6 +366,18 @@ impl<'a> WriteSetBuilder<'a> {
 }
 
 impl WriteSet {
+    /// What it does to the fields of the object in `snapshot`.
+    pub(crate) fn object_write<'a>(&'a self, snapshot: &'a TurnSnapshot) -> ObjectWrite<'a> {
+        ObjectWrite {
+            class: snapshot.location.class,
+            object: snapshot.object.as_str(),
+            base: snapshot.base(),
+            change: self.change.change,
+            writes: &self.change.writes,
+            cleared: &self.change.cleared,
+        }
+    }
+
     /// The write set of a turn that changes nothing.
     pub(crate) fn unchanged() -> Self {
         Self {

@@ -79,7 +79,10 @@ pub(super) async fn keep_indexes(
 }
 
 /// The deployed classes that the `planned` versions replace, each with the indexes that it lacks.
-fn added_indexes<'v>(view: &'v CatalogView, planned: &[Deployed]) -> Vec<(&'v Class, Vec<Index>)> {
+pub(super) fn added_indexes<'v>(
+    view: &'v CatalogView,
+    planned: &[Deployed],
+) -> Vec<(&'v Class, Vec<Index>)> {
     let with_added = |next: &Deployed| {
         let is_replaced =
             |current: &&Class| current.id == next.class.id && next.canary_percent == 0;
@@ -103,12 +106,9 @@ async fn is_built(
         return Ok(false);
     };
     let query = QueryObjects {
-        class: class.name.clone(),
         class_id: class.id,
         revision: class.revision,
-        index,
-        limit: 0, // asks only whether the index is built
-        ..QueryObjects::default()
+        ..QueryObjects::of_index_state(class.name.clone(), index)
     };
     let send = |partition, query: QueryObjects| {
         let until = Instant::now() + CHECK_TIMEOUT;

@@ -23,6 +23,7 @@ mod message_trial;
 mod operations;
 mod state_loss;
 mod trigger_targets;
+mod unique_indexes;
 mod upgrade_trial;
 mod workflow_trial;
 

@@ -24,6 +24,7 @@ use super::indexes::build_indexes;
 use super::message_trial::try_messages;
 use super::state_loss::check_rollback;
 use super::trigger_targets::rejected_triggers;
+use super::unique_indexes::{check_unique_indexes, drop_unique_indexes};
 use super::upgrade_trial::try_upgrades;
 use super::workflow_trial::{judge, may_pause_workflows, try_workflows};
 
@@ -120,17 +121,12 @@ async fn prepare(
     add_warnings(&mut warnings, judge(pauses, deploy.pause_workflows)?);
 
     progress.begin(DeploymentState::Indexing);
-    build_indexes(host, &planned, deadline).await?;
-    Box::pin(try_upgrades(
-        host,
-        &planned,
-        deploy.force,
-        Some(progress),
-        deadline,
-    ))
-    .await?;
-
-    let failures = Box::pin(try_messages(host, &planned, deploy.fail_messages, deadline));
+    let checks = DataChecks {
+        forces_upgrades: deploy.force,
+        fails_messages: deploy.fail_messages,
+        progress: Some(progress),
+    };
+    let failures = Box::pin(check_data(host, &planned, checks, deadline));
     add_warnings(&mut warnings, failures.await?);
 
     for (revision, start) in revisions.iter_mut().zip(starts) {
@@ -138,6 +134,39 @@ async fn prepare(
     }
     let changes = revisions.into_iter().map(ClassChange::from).collect();
     Ok((changes, warnings))
+}
+
+/// The options of [`check_data`].
+struct DataChecks<'a> {
+    forces_upgrades: bool,
+    fails_messages: bool,
+    progress: Option<&'a Progress>,
+}
+
+/// Builds the indexes of the `planned` versions, and checks that these fit the stored objects and
+/// the waiting messages. Returns the warnings for each version.
+async fn check_data(
+    host: &DeployContext,
+    planned: &[Deployed],
+    checks: DataChecks<'_>,
+    deadline: Instant,
+) -> Result<Vec<Vec<String>>, Problem> {
+    let checked = async {
+        build_indexes(host, planned, deadline).await?;
+        let (force, progress) = (checks.forces_upgrades, checks.progress);
+        Box::pin(try_upgrades(host, planned, force, progress, deadline)).await?;
+        Box::pin(check_unique_indexes(host, planned, deadline)).await?;
+        Box::pin(try_messages(host, planned, checks.fails_messages, deadline)).await
+    };
+    let checked = checked.await;
+    // After a timeout, a repeated command continues the build.
+    if checked
+        .as_ref()
+        .is_err_and(|it| it.kind() != Code::Deadline)
+    {
+        drop_unique_indexes(host, planned).await;
+    }
+    checked
 }
 
 async fn commit(
@@ -353,10 +382,12 @@ async fn redeploy(
     distribute(host, &planned, deadline).await?;
     let pauses = Box::pin(try_workflows(host, &planned, pause_workflows, deadline)).await?;
     let mut warnings = judge(pauses, pause_workflows)?;
-    build_indexes(host, &planned, deadline).await?;
-    // Objects that are not upgraded yet have the rows of the present hook.
-    Box::pin(try_upgrades(host, &planned, true, None, deadline)).await?;
-    let failures = Box::pin(try_messages(host, &planned, fail_messages, deadline));
+    let checks = DataChecks {
+        forces_upgrades: true, // objects that are not upgraded have the rows of the present hook
+        fails_messages: fail_messages,
+        progress: None,
+    };
+    let failures = Box::pin(check_data(host, &planned, checks, deadline));
     add_warnings(&mut warnings, failures.await?);
     // The targets of the triggers of a stored version may have changed since its deployment.
     for (next, warnings) in planned.iter().zip(&mut warnings) {

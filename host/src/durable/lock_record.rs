@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use oprc_odgm::{Odgm, ReadyKey};
+use oprc_odgm::{Commit, IntentOwner, Odgm, ReadyKey};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, MethodName, ObjectId, PartitionId};
@@ -66,6 +66,17 @@ pub(crate) struct PreparedChange {
     /// See [`oprc_odgm::Commit::to_bytes`].
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) commit: Bytes,
+}
+
+/// Implements [`oprc_odgm::PreparedDecoder`].
+pub(crate) fn decode_prepared(turn: &[u8]) -> Option<(IntentOwner, Commit)> {
+    let record = LockRecord::decode(turn).ok()?;
+    let TransactionRecord::Prepared(change) = record.transaction? else {
+        return None;
+    };
+    let Transaction { id, age, .. } = change.transaction;
+    let commit = Commit::from_bytes(&change.commit).ok()?;
+    Some((IntentOwner { id, age }, commit))
 }
 
 /// A transaction that has committed.

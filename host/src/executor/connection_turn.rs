@@ -50,6 +50,7 @@ pub(super) fn skipped(snapshot: Box<TurnSnapshot>, result: Result<(), Problem>) 
         write_set: None,
         mode: RunMode::Plain,
         lease: None,
+        session: None,
     }))
 }
 
@@ -69,5 +70,6 @@ pub(super) fn without_method(
         write_set: Some(write_set),
         mode: RunMode::Plain,
         lease: None,
+        session: None,
     }))
 }

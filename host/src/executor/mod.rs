@@ -20,6 +20,7 @@ pub(crate) mod run_outcome;
 mod running_functions;
 pub(crate) mod state_upgrade;
 mod step_failures;
+mod turn_commit;
 mod turn_executor;
 pub(crate) mod workflow_turn;
 

@@ -388,5 +388,6 @@ fn called(
         has_written: has_written || scope.has_written(),
         // The caller has to end them from now on.
         branches: scope.take_branches(),
+        reads: (scope.session()).map_or_else(Vec::new, |it| it.session.take_reads()),
     }
 }

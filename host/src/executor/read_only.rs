@@ -1,6 +1,8 @@
 //! Read-only methods, which need neither the mailbox nor a commit, unless they are the first to use
 //! an initial value or a new state version.
 
+use oprc_mesh::listings::Contention;
+use oprc_odgm::{Read, Reader};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::read_set::Dependency;
@@ -9,7 +11,10 @@ use oprc_types::wire::{Consistency, Invoke, Invoked};
 use super::idle_upgrades::upgrade_object;
 use super::turn_executor::TurnExecutor;
 use crate::components::class_registry::LoadedClass;
+use crate::durable::lock_record::decode_prepared;
+use crate::grid::guarded_reads::GuardedRead;
 use crate::grid::read_consistency::{ReadPermission, confirm_object_read};
+use crate::grid::sessions::{LazySession, RunSession};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
@@ -32,22 +37,57 @@ pub(crate) async fn run_read_only(
         return Ok(Invoked::default());
     }
 
-    let (mut snapshot, mut permission) = read_snapshot(turns, class, object, call).await?;
+    let mut contention = Contention::default();
+    loop {
+        let wall_ms = class.class.settings.limits.wall_ms;
+        let mut session = LazySession::of_reader(call.invoke, &contention, wall_ms);
+        let is_stale = call.invoke.consistency() == Consistency::Stale;
+        if (contention.has_conflicts() && !is_stale) || call.invoke.session.is_some() {
+            session.open(&turns.guests.objects, ""); // so that it has the own object too
+        }
+        let mut outcome = run_once(turns, class, object, call, &mut session).await;
+        if session.finish(&mut outcome, call.deadline).await {
+            return outcome;
+        }
+        turns.metrics.record_conflict();
+        Box::pin(contention.back_off(call.deadline)).await?;
+    }
+}
+
+/// Runs a read-only method once. `session` has its reads afterwards.
+async fn run_once(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    call: &MethodCall<'_>,
+    session: &mut LazySession,
+) -> Result<Invoked, Problem> {
+    let only_authorizes = call.invoke.only_authorizes();
+    let opened = session.opened().map(AsRef::as_ref);
+    let (mut snapshot, mut permission) = read_snapshot(turns, class, object, call, opened).await?;
     if snapshot.is_outdated(&class.class)? {
+        let partition = snapshot.location.partition.clone();
         Box::pin(upgrade_if_writable(turns, snapshot, call)).await?;
-        (snapshot, permission) = Box::pin(read_snapshot(turns, class, object, call)).await?;
+        if let Some(opened) = opened {
+            partition.conflicts(decode_prepared).advance(opened.id())?;
+        }
+        (snapshot, permission) =
+            Box::pin(read_snapshot(turns, class, object, call, opened)).await?;
     }
     let tag = snapshot.base();
 
     let guests = &turns.guests;
     let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
+    run.external.session = std::mem::take(session);
     let live = run.external.record_if_live(call.invoke);
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call }).into();
-    let (result, run) = guests.attempt(class, call, context, run, |_| false).await;
+    let (result, mut run) = guests.attempt(class, call, context, run, |_| false).await;
+    *session = std::mem::take(&mut run.external.session);
     let needs_turn = run.has_initialized && result.is_ok() && !only_authorizes;
     let mut outcome = if needs_turn {
+        session.leave(run.snapshot.location.partition.id());
         drop(run);
         Box::pin(run_as_turn(turns, class, object, call)).await
     } else {
@@ -79,6 +119,7 @@ async fn read_snapshot(
     class: &LoadedClass,
     object: &ObjectId,
     call: &MethodCall<'_>,
+    session: Option<&RunSession>,
 ) -> Result<(Box<TurnSnapshot>, ReadPermission), Problem> {
     let location = turns
         .locator
@@ -93,6 +134,17 @@ async fn read_snapshot(
         }
         asked => asked,
     };
+    if let Some(RunSession { session, .. }) = session {
+        let request = session.begin_read(replica.id(), false)?;
+        let mut guarded = GuardedRead::new(replica, Some(&request), consistency, call.deadline);
+        let read = |reader: Reader| Ok((reader, Read::of_object(location.class, object.as_str())));
+        let reader = Box::pin(guarded.run(read)).await?;
+        session.end_read(replica.id(), request.read);
+
+        let (term, stale_ms) = (guarded.term, None);
+        let snapshot = TurnSnapshot::new(&class.name, object, location, term, reader, None)?;
+        return Ok((snapshot, ReadPermission { term, stale_ms }));
+    }
     let permission =
         confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
     // Connections are stored beside the object, and must be of the same moment as its fields.
@@ -143,6 +195,7 @@ async fn run_as_turn(
 ) -> Result<Invoked, Problem> {
     let mut invoke = Invoke {
         readonly: Some(true),
+        session: None,
         ..call.invoke.clone()
     };
     if invoke.consistency() == Consistency::Stale {

@@ -4,19 +4,22 @@
 use std::sync::Arc;
 
 use oprc_odgm::{Rejection, StoredResult};
+use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Invoked, OutcomeKind, Written};
 use oprc_wasm::{CallOutput, InstanceLease, is_refusal};
 
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
-use crate::components::class_registry::LoadedClass;
+use crate::components::class_registry::{LoadedClass, find_class};
 use crate::durable::registry::ReplayCause;
 use crate::durable::state_machine::{DurableTurn, TurnState};
+use crate::grid::sessions::{RunSession, SessionKind, may_follow_from_reads};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::reply;
 use crate::guest::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::problems::{checked, is_outcome, is_undecided, is_unfinished};
+use crate::turn::object_location::check_class;
 use crate::turn::replies;
 use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::retry_policy::RetryPolicy;
@@ -47,6 +50,66 @@ pub(crate) struct CompletedRun {
     pub(crate) mode: RunMode,
     /// The lease of the instance, to be released if the turn takes effect.
     pub(super) lease: Option<InstanceLease>,
+    /// What the run has read of other objects.
+    pub(super) session: Option<Arc<RunSession>>,
+}
+
+impl CompletedRun {
+    /// Whether the turn has locked its object for its effects, and so cannot simply run again.
+    pub(super) fn is_locked(&self) -> bool {
+        self.mode.state().lock().is_some()
+    }
+
+    /// The session whose reads must still hold for the outcome of the run to count.
+    pub(super) fn reads_to_validate(&self) -> Option<&RunSession> {
+        let session = self.session.as_deref()?;
+        let is_needed = match (session.kind, &self.write_set) {
+            (SessionKind::Reader | SessionKind::Transaction, _) => {
+                self.reply.as_ref().err().is_none_or(may_follow_from_reads)
+            }
+            (SessionKind::Turn, Some(write_set)) => {
+                !self.is_locked() && session.has_searched(&self.snapshot, &write_set.change)
+            }
+            (SessionKind::Turn, None) => false,
+        };
+        is_needed.then_some(session)
+    }
+
+    /// Makes the run of a method a failed one, because the host refuses its changes.
+    ///
+    /// # Errors
+    /// The class no longer exists.
+    pub(super) fn refuse(
+        &mut self,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        mut problem: Problem,
+    ) -> Result<(), Problem> {
+        let snapshot = &self.snapshot;
+        let catalog = snapshot.location.catalog();
+        let class = find_class(&catalog, request.class)?;
+        check_class(snapshot.location.class, class.id)?;
+        let class = class.serving(CallTarget::Object(request.object));
+
+        let state = self.mode.state();
+        let turn = self.mode.turn().filter(|_| state.has_effects());
+        let effects = turn.map(|turn| turn.journal.effects().read());
+        if let Some(effects) = &effects {
+            let is_for_other_team = is_from_other_team(call.invoke) || state.is_replay();
+            problem = with_effects(problem, effects, is_for_other_team);
+            problem.set_execution(Execution::Unspecified);
+        }
+        let builder = WriteSetBuilder::new(class, snapshot, call.source);
+        let write_set = self.write_set.insert(builder.of_failure(call, &problem));
+        if let Some(lock) = state.lock() {
+            let is_final = effects.is_some_and(|effects| !allow_retry(&effects));
+            write_set.unlock(lock, is_final.then_some(&problem));
+        }
+        write_set.store_outcome(request, snapshot, Err(&problem));
+        self.reply = Err(problem);
+        self.lease = None;
+        Ok(())
+    }
 }
 
 impl RunOutcome {
@@ -73,6 +136,7 @@ impl RunOutcome {
         mut result: Result<CallOutput, Problem>,
     ) -> Self {
         let effects = run.external.effects();
+        let session = run.external.opened_session();
         let mode = run.external.mode;
         let turn = mode.turn();
         let state = turn.map_or(TurnState::Unlocked, |turn| turn.end_run(&mut result));
@@ -186,6 +250,7 @@ impl RunOutcome {
             write_set,
             mode,
             lease: run.lease,
+            session,
         }))
     }
 
@@ -194,6 +259,7 @@ impl RunOutcome {
     /// so it passes the output gate like any reply.
     pub(super) fn of_unadmitted(run: MethodAccess, problem: Problem) -> Self {
         Self::of_transaction(Box::new(CompletedRun {
+            session: run.external.opened_session(),
             snapshot: run.snapshot,
             reply: Err(problem),
             write_set: None,
@@ -285,6 +351,7 @@ impl RunOutcome {
             write_set: Some(write_set),
             mode: RunMode::Plain,
             lease: None,
+            session: None,
         }))
     }
 
@@ -315,6 +382,7 @@ impl RunOutcome {
             write_set,
             mode: RunMode::Plain,
             lease: None,
+            session: None,
         }))
     }
 }

@@ -20,7 +20,8 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::commit::proposal::{CommitResult, Participants, commit_together};
+use crate::atomic::validation::Committer;
+use crate::commit::proposal::{CommitResult, commit_together};
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
 use crate::guest::external_access::RunMode;
@@ -28,7 +29,7 @@ use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{GuestRunner, call_context};
 use crate::mailbox::MailboxTicket;
 use crate::problems::is_unfinished;
-use crate::turn::request::{MethodCall, TurnSource};
+use crate::turn::request::{MethodCall, TurnSource, new_age};
 use crate::turn::snapshot::TurnSnapshot;
 
 /// Fields that an upgrade writes or deletes; more is `write-limit`. They are one log entry, and the
@@ -66,7 +67,16 @@ pub(super) async fn upgrade_state(
                 let hook = pin!(run_hook(&guests, &class, snapshot, client.as_ref()));
                 lent.run_for(client.as_ref(), hook).await?
             };
-            let alone = Participants::default();
+            // It passes reservations, because the run that has one may wait for this upgrade.
+            let wall = Duration::from_millis(snapshot.location.limits.wall_ms);
+            let committer = Committer {
+                client: &guests.objects,
+                age: new_age(snapshot.object.as_str()),
+                deadline: Instant::now() + wall,
+                session: None,
+                prepared: None,
+            };
+            let alone = committer.clear(&[(&snapshot, &write_set)]).await?.into();
             commit_together(&own_tasks, &mut lent, &snapshot, write_set, None, alone).await
         };
         let committed = committed.await;

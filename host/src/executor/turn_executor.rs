@@ -7,7 +7,9 @@
 //! ```
 //!
 //! An attempt that cannot take effect is retried there and nowhere else: an earlier commit of the
-//! same call was in flight, the turn had to abort for an older one, or its commit was rejected.
+//! same call was in flight, the turn had to abort for an older one, its commit was rejected, or
+//! another run has changed what it has read. [`super::turn_commit`] has the step from the run to the
+//! reply.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -15,12 +17,12 @@ use std::time::Duration;
 
 use futures::future::poll_immediate;
 use oprc_mesh::Mesh;
+use oprc_mesh::listings::Contention;
 use oprc_odgm::{Odgm, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{AwaitObject, Invoke, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -28,19 +30,19 @@ use tokio_util::task::TaskTracker;
 
 use super::connection_turn;
 use super::output_starts::OutputStarts;
-use super::run_outcome::{CompletedRun, RunOutcome};
+use super::run_outcome::RunOutcome;
 use super::running_functions::RunningFunctions;
 use super::state_upgrade::upgrade_state;
 use super::workflow_turn::run_workflow;
 use crate::atomic::transaction_scope::Transactions;
 use crate::commit::expiry_turn::write_set_of_expiry;
 use crate::commit::external_write::write_set_of_write;
-use crate::commit::proposal::{CommitResult, Participants, commit_together};
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
-use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
+use crate::components::class_registry::{ClassRegistry, LoadedClass};
 use crate::durable::registry::{DurableTurns, LockKey};
 use crate::durable::state_machine::{DurableTurn, LazyTurn};
 use crate::grid::object_client::ObjectClient;
+use crate::grid::sessions::{LazySession, SessionKind};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{GuestRunner, call_context};
@@ -55,7 +57,6 @@ use crate::problems::{
 };
 use crate::turn::idempotency::{DuplicateCheck, TurnOutcome, check_duplicate};
 use crate::turn::object_location::{ObjectLocation, ObjectLocator, check_class};
-use crate::turn::output_gate::is_current;
 use crate::turn::request::{
     Expiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
 };
@@ -247,6 +248,7 @@ impl TurnExecutor {
     ) -> Result<TurnOutcome, Problem> {
         let mut attempts = 0;
         let mut yields = 0;
+        let mut contention = Contention::default();
         while attempts - yields < ATTEMPTS_MAX {
             attempts += 1;
 
@@ -261,8 +263,9 @@ impl TurnExecutor {
 
             // Snapshot. A call that took effect before gets its stored outcome.
             let ticket = &mut turn.ticket;
-            let snapshot =
+            let mut snapshot =
                 TurnSnapshot::for_turn(request.class, request.object, location, speculative)?;
+            snapshot.reserve_ms = contention.reserve_ms();
             let term = snapshot.term;
             match check_duplicate(&snapshot, ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if turn.has_effects => {} // it has begun, so it is finished
@@ -300,12 +303,16 @@ impl TurnExecutor {
 
             // Commit and reply.
             let rejection = match outcome {
-                Some(RunOutcome::Completed(run)) => {
-                    match self.commit(request, ticket, run).await? {
-                        Ok(outcome) => return Ok(outcome),
-                        Err(rejection) => rejection,
+                Some(RunOutcome::Completed(run)) => match self.commit(request, ticket, run).await {
+                    Ok(Ok(outcome)) => return Ok(outcome),
+                    Ok(Err(rejection)) => rejection,
+                    Err(problem) if problem.kind() == Code::Yield => {
+                        attempts -= 1;
+                        Box::pin(self.back_off(request, ticket, &mut contention)).await?;
+                        continue;
                     }
-                }
+                    Err(problem) => return Err(problem),
+                },
                 Some(RunOutcome::Retry { cause, .. }) => cause,
                 Some(RunOutcome::Yield(problem, durable)) => {
                     yields += 1;
@@ -545,6 +552,14 @@ impl TurnExecutor {
         let mut run =
             MethodAccess::new(self.guests.objects.clone(), snapshot, mode, call.is_read());
         run.external.record_clock(call.source.begun_ms());
+        let kind = if call.is_read() {
+            SessionKind::Reader
+        } else {
+            SessionKind::Turn
+        };
+        if run.external.mode.scope().is_none() {
+            run.external.session = LazySession::of_turn(kind, request.age, &run.snapshot);
+        }
         let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
         let (result, run) = self
             .guests
@@ -560,105 +575,6 @@ impl TurnExecutor {
             failpoint("before-commit");
         }
         outcome
-    }
-
-    /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this
-    /// too, because its failure may depend on what it read. After a rejection, the turn must run
-    /// again.
-    ///
-    /// # Errors
-    /// The method's failure, or why the turn has no outcome. If its object is still locked, the
-    /// recovery finishes it.
-    pub(crate) async fn commit(
-        &self,
-        request: &TurnRequest<'_>,
-        ticket: &mut MailboxTicket,
-        mut run: Box<CompletedRun>,
-    ) -> Result<Result<TurnOutcome, Rejection>, Problem> {
-        let mut committed = None;
-        if run.mode.scope().is_some_and(|scope| scope.has_branches()) {
-            committed = pin_in_place(|| self.commit_atomic(request, ticket, &mut run)).await?;
-        }
-
-        // The wait for the commit needs neither the class nor its component.
-        let durable = run.mode.turn().cloned();
-        drop(run.mode);
-        let snapshot = &run.snapshot;
-        if let Some(write_set) = run.write_set {
-            let tasks = &self.durable.tasks;
-            let key = request.key.as_ref();
-            let alone = Participants::default();
-            committed =
-                Some(commit_together(tasks, ticket, snapshot, write_set, key, alone).await?);
-        }
-
-        // While the object is locked, a replay can still give the call another outcome.
-        debug_assert!(
-            committed.is_some()
-                || durable
-                    .as_ref()
-                    .and_then(|turn| turn.state().lock())
-                    .is_none(),
-            "a turn that has locked its object replies without a commit"
-        );
-        let tag = match committed {
-            Some(CommitResult::Committed(tag)) => {
-                self.metrics.committed.increment();
-                if let Some(durable) = durable {
-                    durable.finish();
-                }
-                tag
-            }
-            Some(CommitResult::Duplicate(stored)) => return TurnOutcome::replay(*stored).map(Ok),
-            Some(CommitResult::Rejected(rejection)) => return Ok(Err(rejection)),
-            None if is_current(snapshot, ticket, request.consistency).await? => snapshot.tag(),
-            None => return Ok(Err(snapshot.outdated())),
-        };
-
-        let reply = run.reply?;
-        snapshot.count_as_load(Some(request.elapsed()));
-        if let Some(lease) = run.lease {
-            lease.release();
-        }
-        Ok(Ok(TurnOutcome {
-            reply,
-            tag,
-            replayed: false,
-        }))
-    }
-
-    /// Takes the write set of an atomic method, and commits it with everything that the method
-    /// called. If that is too much, returns `None` and makes `run` a failed one, like that of a
-    /// method that writes too much to its own object.
-    async fn commit_atomic(
-        &self,
-        request: &TurnRequest<'_>,
-        ticket: &mut MailboxTicket,
-        run: &mut CompletedRun,
-    ) -> Result<Option<CommitResult>, Problem> {
-        let (Some(scope), TurnBody::Method(call)) = (run.mode.scope(), &request.body) else {
-            return Ok(None);
-        };
-
-        let snapshot = &run.snapshot;
-        let has_failed = run.reply.is_err();
-        let write_set = run.write_set.take().unwrap_or_else(WriteSet::unchanged);
-        let commit = scope.commit(request, ticket, snapshot, write_set, has_failed);
-        let problem = match commit.await {
-            Err(problem) if problem.kind() == Code::WriteLimit => problem,
-            committed => return committed.map(Some),
-        };
-
-        scope.roll_back();
-        let catalog = snapshot.location.catalog();
-        let class = find_class(&catalog, request.class)?;
-        check_class(snapshot.location.class, class.id)?;
-        let class = class.serving(CallTarget::Object(request.object));
-        let builder = WriteSetBuilder::new(class, snapshot, call.source);
-        let write_set = run.write_set.insert(builder.of_failure(call, &problem));
-        write_set.store_outcome(request, snapshot, Err(&problem));
-        run.reply = Err(problem);
-        Ok(None)
     }
 
     /// Aborts a turn whose run has ended with the `yield` in `problem`, and waits until it may be

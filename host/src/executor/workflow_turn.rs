@@ -22,6 +22,7 @@ use crate::changes::buffered_changes::BufferedChanges;
 use crate::commit::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
 use crate::durable::state_machine::random_seed;
+use crate::grid::sessions::{LazySession, SessionKind};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{GuestRunner, call_context, reply};
@@ -65,6 +66,7 @@ pub(super) async fn run_workflow(
 
     let mut context = guest_context(class, call, &replay);
     let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, false);
+    run.external.session = LazySession::of_turn(SessionKind::Turn, request.age, &run.snapshot);
     // Later turns replay the workflow without `authorize`. So that gets an instance of its own, and
     // leaves nothing in the memory of the first turn.
     if let Some(asked) = context.authorization.take() {
@@ -142,6 +144,7 @@ pub(super) async fn run_workflow(
     let stored = result.map(|output| StoredResult::Invoked(reply(class, output)));
     write_set.store_outcome(request, &run.snapshot, stored.as_ref());
     RunOutcome::Completed(Box::new(CompletedRun {
+        session: run.external.opened_session(),
         snapshot: run.snapshot,
         reply: stored,
         write_set: (!write_set.is_empty()).then_some(write_set),

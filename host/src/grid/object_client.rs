@@ -1,26 +1,22 @@
 //! Committed reads of other objects, and the way of nested calls to the partition's leader.
 //!
-//! Fields and listings of a partition that this host leads are read directly, all others over the
-//! mesh.
+//! Outside a session, a field in a partition that this host leads is read directly. All other reads
+//! are requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
-use oprc_mesh::listings::{
-    ItemPage, PartialAnswer, count_matches, find_page, merge_pages, partition_sets,
-};
-use oprc_odgm::Odgm;
+use oprc_mesh::listings::{ItemPage, PartialAnswer, Session, merge_pages};
+use oprc_odgm::{Odgm, Partition};
 use oprc_telemetry::trace::in_current_span;
 use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassAccess, ClassUse, NodeState};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, FieldKey, NodeId, ObjectId, PartitionId};
-use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
-    Answer, Condition, Consistency, CountObjects, FieldRead, ListObjects, ObjectEntry, ObjectPage,
-    Op, Operation, QueryObjects, QueryPage, ReadField,
+    Answer, Consistency, FieldRead, ListObjects, ObjectPage, Op, Operation, ReadField,
 };
 use oprc_wasm::limits::ClassPool;
 use oprc_wasm::{PageRange, Runtime};
@@ -28,6 +24,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::read_consistency::confirm_object_read;
+use super::running_writes::RunningWrites;
 use crate::components::class_registry::find_class;
 use crate::components::receiver_checks::ReceiverChecks;
 use crate::metrics::Metrics;
@@ -48,7 +45,8 @@ pub(crate) struct ObjectClient {
     odgm: Arc<Odgm>,
     pub(crate) mesh: Mesh,
     cluster: ClusterClient,
-    metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) running_writes: Arc<RunningWrites>,
     pub(crate) runtime: Runtime,
     /// One slot for each query that scans on this host.
     pub(crate) scans: ClassPool,
@@ -65,6 +63,7 @@ impl ObjectClient {
         Self {
             scans: ClassPool::new(SCANS_MAX),
             receivers: ReceiverChecks::default(),
+            running_writes: Arc::default(),
             odgm,
             cluster: ClusterClient::new(mesh.clone()),
             mesh,
@@ -213,7 +212,7 @@ impl ObjectClient {
             .all(|node| node == self.odgm.node_id() || self.is_alive(node) || !is_needed(node))
     }
 
-    /// The committed value of a field. `None` if the object or field does not exist.
+    /// The committed value of a field, or the value that `session` has written. `None` if the object or field does not exist.
     ///
     /// # Errors
     /// `not-found` for the class; `call-timeout` if the object's partition gives no answer.
@@ -222,6 +221,7 @@ impl ObjectClient {
         class: &ClassName,
         object: &ObjectId,
         key: &FieldKey,
+        session: Option<&Session>,
         until: Instant,
     ) -> Result<Option<FieldRead>, Problem> {
         let catalog = self.catalog();
@@ -232,7 +232,11 @@ impl ObjectClient {
         let partition_id = partition_id.ok_or_else(|| no_partition(class))?;
         drop(catalog);
 
-        if let Some(partition) = self.odgm.partition(partition_id) {
+        if let Some(partition) = self
+            .odgm
+            .partition(partition_id)
+            .filter(|_| session.is_none())
+        {
             let confirmed = confirm_object_read(
                 &partition,
                 class_id,
@@ -257,7 +261,11 @@ impl ObjectClient {
             }
         }
 
+        let request = session.map(|session| session.begin_read(partition_id, false));
+        let request = request.transpose()?;
+        let read_id = request.as_ref().map_or(0, |request| request.read);
         let read = ReadField {
+            session: request,
             class: class.as_str().to_owned(),
             object: object.as_str().to_owned(),
             key: key.as_str().to_owned(),
@@ -266,11 +274,15 @@ impl ObjectClient {
             class_id,
         };
         let target = ReadTarget::Object(class.clone(), object.clone());
-        match self.remote_read(target, read, until).await {
-            Ok(field) => Ok(Some(field)),
-            Err(problem) if problem.kind() == Code::NotFound => Ok(None),
-            Err(problem) => Err(problem),
+        let field = match self.remote_read(target, read, until).await {
+            Ok(field) => Some(field),
+            Err(problem) if problem.kind() == Code::NotFound => None,
+            Err(problem) => return Err(problem),
+        };
+        if let Some(session) = session {
+            session.end_read(partition_id, read_id);
         }
+        Ok(field)
     }
 
     /// A page of a class's objects in the order of their ids, and whether more follow.
@@ -281,6 +293,7 @@ impl ObjectClient {
         self: &Arc<Self>,
         class: &ClassName,
         range: &PageRange,
+        session: Option<&Session>,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
         let limit = range.limit.min(PAGE_ITEMS_MAX);
@@ -293,7 +306,11 @@ impl ObjectClient {
             .ok_or_else(|| no_partition(class))?;
 
         let fetch = |partitions: Vec<PartitionId>, after: String, limit: u32| async move {
+            let request = session.map(|session| session.begin_read(partitions[0], false));
+            let request = request.transpose()?;
+            let read_id = request.as_ref().map_or(0, |request| request.read);
             let list = ListObjects {
+                session: request,
                 class: class.as_str().to_owned(),
                 partition: partitions[0],
                 prefix: range.prefix.clone(),
@@ -303,7 +320,11 @@ impl ObjectClient {
                 revision,
                 class_id,
             };
-            let (items, more) = self.list_partition(list, until).await?;
+            let target = ReadTarget::Partition(partitions[0]);
+            let ObjectPage { items, more, .. } = self.remote_read(target, list, until).await?;
+            if let Some(session) = session {
+                session.end_read(partitions[0], read_id);
+            }
             let answer = ItemPage {
                 items,
                 more,
@@ -321,124 +342,6 @@ impl ObjectClient {
             more: page.more,
             stale_ms: None,
         })
-    }
-
-    async fn list_partition(
-        self: &Arc<Self>,
-        list: ListObjects,
-        until: Instant,
-    ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
-        if let Some(partition) = self.odgm.partition(list.partition)
-            && is_confirmed(
-                partition
-                    .confirm_leadership(Consistency::Linearizable)
-                    .await,
-            )?
-        {
-            let reader = partition.snapshot();
-            let limit = list.limit as usize;
-            return Ok(reader.objects(list.class_id, &list.prefix, &list.after, limit)?);
-        }
-        let target = ReadTarget::Partition(list.partition);
-        let page = self.remote_read(target, list, until).await?;
-        Ok((page.items, page.more))
-    }
-
-    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at
-    /// least one if more follow.
-    ///
-    /// # Errors
-    /// `not-found` for the class; `invalid` for a scan that is not allowed, or beyond its limits;
-    /// `call-timeout` if a partition gives no answer, or is still building the index.
-    pub(crate) async fn find_objects(
-        self: &Arc<Self>,
-        class: &ClassName,
-        query: ObjectQuery,
-        limit: usize,
-        may_scan: bool,
-        until: Instant,
-    ) -> Result<QueryPage, Problem> {
-        let (plan, sets) = self.plan_query(class, query, may_scan)?;
-        let plan = &plan;
-        let send = |partition, query: QueryObjects| async move {
-            let target = ReadTarget::Partition(partition);
-            let page = self.remote_read(target, query, until).await?;
-            if !page.is_built {
-                return Err(index_not_ready(class, plan));
-            }
-            Ok(page)
-        };
-
-        let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
-        plan.end_page(&mut page.items);
-        Ok(QueryPage {
-            items: page.items,
-            more: page.more,
-            is_built: true,
-            ..QueryPage::default()
-        })
-    }
-
-    /// The number of all objects that meet the conditions. Only the time of the turn limits it.
-    ///
-    /// # Errors
-    /// Those of [`Self::find_objects`].
-    pub(crate) async fn count_objects(
-        self: &Arc<Self>,
-        class: &ClassName,
-        conditions: Vec<Condition>,
-        may_scan: bool,
-        until: Instant,
-    ) -> Result<u64, Problem> {
-        let query = ObjectQuery {
-            conditions,
-            ..ObjectQuery::default()
-        };
-        let (plan, sets) = self.plan_query(class, query, may_scan)?;
-        let plan = &plan;
-        let send = |partition, query: QueryObjects| async move {
-            // A local read need not wait, so a long count would otherwise keep its thread.
-            tokio::task::yield_now().await;
-            let target = ReadTarget::Partition(partition);
-            let counted = self.remote_read(target, CountObjects(query), until).await?;
-            if !counted.is_built {
-                return Err(index_not_ready(class, plan));
-            }
-            Ok(counted)
-        };
-
-        let (total, _) = count_matches(plan, sets, u64::MAX, send).await?;
-        Ok(total.count)
-    }
-
-    /// Plans a query, and returns it with its [`partition_sets`].
-    fn plan_query(
-        &self,
-        class: &ClassName,
-        query: ObjectQuery,
-        may_scan: bool,
-    ) -> Result<(QueryObjects, Vec<Vec<PartitionId>>), Problem> {
-        let catalog = self.catalog();
-        let known = find_class(&catalog, class)?;
-        let grid = catalog
-            .grid(&known.grid)
-            .ok_or_else(|| no_partition(class))?;
-        let plan = query
-            .plan(known, catalog.version())
-            .map_err(|problem| cannot_find(class, problem))?;
-        if plan.is_scan && !may_scan {
-            return Err(cannot_find(class, plan.scan_not_allowed()));
-        }
-
-        let plan = QueryObjects {
-            consistency: Consistency::Linearizable as i32,
-            revision: known.revision,
-            class_id: known.id,
-            ..plan
-        };
-
-        let sets = partition_sets(grid, &plan);
-        Ok((plan, sets))
     }
 
     /// Sends a read to the leader of a partition.
@@ -483,11 +386,14 @@ impl ObjectClient {
     fn leads(&self, target: &ReadTarget) -> bool {
         match target {
             ReadTarget::Object(class, object) => self.class_led_here(class, object).is_some(),
-            ReadTarget::Partition(partition_id) => {
-                let partition = self.odgm.partition(*partition_id);
-                partition.is_some_and(|partition| partition.leader_term().is_ok())
-            }
+            ReadTarget::Partition(partition) => self.led_partition(*partition).is_some(),
         }
+    }
+
+    /// The partition with this id, if this host leads it.
+    pub(crate) fn led_partition(&self, id: PartitionId) -> Option<Arc<Partition>> {
+        let partition = self.odgm.partition(id);
+        partition.filter(|partition| partition.leader_term().is_ok())
     }
 
     /// Sends an operation to the leader of a partition, and retries where that is safe.
@@ -539,23 +445,6 @@ pub(super) fn no_partition(class: &ClassName) -> Problem {
         Code::Internal,
         format!("the catalog has no partition for objects of {class}"),
     )
-}
-
-/// The error of a query that needs an index which a partition does not have.
-fn index_not_ready(class: &ClassName, query: &QueryObjects) -> Problem {
-    if query.is_scan {
-        return cannot_find(class, query.scan_too_large());
-    }
-    let detail = format!("the index {} of {class} is being built", query.index.name);
-    Problem::new(Code::CallTimeout, detail).hint("call the method again later")
-}
-
-fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
-    let detail = format!(
-        "the method cannot find objects of {class}: {}",
-        problem.detail
-    );
-    Problem { detail, ..problem }
 }
 
 /// A callee on this host must use neither the thread nor the processor time of its caller.

@@ -32,6 +32,7 @@ use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, arguments_digest, 
 use crate::atomic::transaction_scope::TransactionScope;
 use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::grid::object_client::ObjectClient;
+use crate::grid::sessions::{LazySession, RunSession, SessionKind};
 use crate::problems::ExternalEffects;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
@@ -113,6 +114,8 @@ pub(crate) struct ExternalAccess {
     pub(super) uuids: Option<GeneratedUuids>,
     /// Set if the run is one of a live method.
     pub(super) live: Option<LiveReads>,
+    /// The session of a run outside a transaction.
+    pub(crate) session: LazySession,
     calls: u64,
     pub(super) has_read: AtomicBool,
     function_calls: FunctionCalls,
@@ -137,6 +140,7 @@ impl ExternalAccess {
             log: None,
             uuids: None,
             live: None,
+            session: LazySession::default(),
             calls: 0,
             has_read: AtomicBool::new(false),
             function_calls: FunctionCalls::default(),
@@ -151,6 +155,40 @@ impl ExternalAccess {
         self.reads_only |= invoke.is_live();
         self.live = invoke.is_live().then(LiveReads::default);
         self.live.clone()
+    }
+
+    /// Returns the session of the run's reads, and begins it if necessary.
+    ///
+    /// # Errors
+    /// Those of [`LazySession::open_after`].
+    pub(super) fn open_session(
+        &self,
+        own: Option<&TurnSnapshot>,
+    ) -> Result<Option<Arc<RunSession>>, Problem> {
+        Ok(match self.mode.scope() {
+            Some(scope) => scope.open_session().cloned(),
+            None => self.session.open_after(&self.client, own)?.cloned(),
+        })
+    }
+
+    /// The session of the run's reads, if it has begun.
+    pub(crate) fn opened_session(&self) -> Option<Arc<RunSession>> {
+        match self.mode.scope() {
+            Some(scope) => scope.session().cloned(),
+            None => self.session.opened().cloned(),
+        }
+    }
+
+    /// Makes a call of a reader a part of its session.
+    fn pass_session(&self, own: Option<&TurnSnapshot>, plan: &mut CallPlan) -> Result<(), Problem> {
+        if let CallPlan::Send(outgoing) = plan
+            && self.session.kind() == Some(SessionKind::Reader)
+            && let Some(opened) = self.open_session(own)?
+        {
+            outgoing.invoke.session = Some(Box::new(opened.session.request().clone()));
+            outgoing.session = Some(opened);
+        }
+        Ok(())
     }
 
     /// Whether the run has read or called other objects, or a function.
@@ -234,6 +272,7 @@ impl ExternalAccess {
             .map(|turn| DurableCall::new(&client, turn, &from, &callee, until));
         let mut plan = from.plan(callee, &client.catalog());
         plan = client.check_not_purged(call.class_id).and(plan);
+        plan = plan.and_then(|mut plan| self.pass_session(own, &mut plan).map(|()| plan));
         if let Ok(CallPlan::Send(outgoing)) = &mut plan {
             outgoing.invoke.purpose = if call.is_shared {
                 Some(Purpose::SharedLive(()))

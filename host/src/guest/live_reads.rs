@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oprc_types::dependencies::{Dependencies, first_of_order};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
-use oprc_types::indexes::IndexField;
+use oprc_types::indexes::{IndexField, QueryRequest};
 use oprc_types::limits::QUERY_FIELDS_MAX;
 use oprc_types::read_set::{Dependency, ReadSet};
 use oprc_types::wire::{Invoke, Invoked, Tag};
@@ -58,11 +58,8 @@ impl LiveReads {
                 vec![Dependency::on_field(class, id.as_str(), key.as_str())]
             }
             ObjectRead::List(_) => vec![Dependency::on_class(class.as_str())],
-            ObjectRead::Find { query, .. } => {
+            ObjectRead::Query(QueryRequest { query, .. }) => {
                 Dependency::of_query(class, &query.conditions, &query.order, page.as_deref())
-            }
-            ObjectRead::Count { conditions, .. } => {
-                Dependency::of_query(class, conditions, "", None)
             }
         };
         self.dependencies.lock().extend(dependencies);
@@ -99,6 +96,7 @@ impl LiveReads {
             incarnation: tag.incarnation,
             version: tag.version,
             has_clock: self.clock.is_read(),
+            session_reads: Vec::new(),
             expires_in_ms: *self.expires_in_ms.lock(),
         }));
     }
@@ -107,7 +105,7 @@ impl LiveReads {
 /// Lets a query return the first field of its order, which tells where its page ends. Returns the
 /// key of that field if the guest has not asked for it.
 fn request_order_field(read: &mut ObjectRead) -> Option<String> {
-    let ObjectRead::Find { query, .. } = read else {
+    let ObjectRead::Query(QueryRequest { query, .. }) = read else {
         return None;
     };
     let (path, _) = first_of_order(&query.order)?;

@@ -28,6 +28,8 @@ use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::{Lookup, WriteBuffer};
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
+use crate::grid::running_writes::OwnWrite;
+use crate::grid::sessions::SessionKind;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::workflows::replay::Replay;
 
@@ -83,6 +85,22 @@ impl MethodAccess {
     /// Whether `authorize` was asked, and has agreed.
     pub(crate) fn is_admitted(&self) -> bool {
         self.external.authorization == AuthorizationState::Admitted
+    }
+
+    /// Shows the writes of the run to the reads of `session`, while the run waits for `waited`.
+    fn showing_writes<'a, T: 'a>(
+        &self,
+        session: &str,
+        waited: BoxFuture<'a, T>,
+    ) -> BoxFuture<'a, T> {
+        let Some(write) = OwnWrite::new(&self.snapshot, &self.changes.fields) else {
+            return waited;
+        };
+        let shown = self.external.client.running_writes.show(session, write);
+        Box::pin(async move {
+            let _shown = shown;
+            waited.await
+        })
     }
 
     /// Keeps the initial values that the run has used, because it now creates the object.
@@ -451,8 +469,11 @@ impl ObjectAccess for MethodAccess {
                 Problem::new(Code::Invalid, detail).hint("make the call a step of the workflow");
             return Box::pin(std::future::ready(Err(problem)));
         }
-        self.external
-            .call(call, Some(&self.snapshot), callee, until)
+        let called = (self.external).call(call, Some(&self.snapshot), callee, until);
+        match self.external.mode.scope() {
+            Some(scope) => self.showing_writes(&scope.transaction.id, called),
+            None => called,
+        }
     }
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
@@ -521,7 +542,11 @@ impl ObjectAccess for MethodAccess {
         read: ObjectRead,
         until: Instant,
     ) -> BoxFuture<'a, Result<Answer, Problem>> {
-        self.external
-            .read(call, Some(&self.snapshot), class, read, until)
+        let answer = (self.external).read(call, Some(&self.snapshot), class, read, until);
+        let session = self.external.opened_session();
+        match session.filter(|it| it.kind != SessionKind::Reader && *class == self.snapshot.class) {
+            Some(session) => self.showing_writes(session.id(), answer),
+            None => answer,
+        }
     }
 }

@@ -26,6 +26,7 @@ use super::live_reads::LiveReads;
 use super::standing_effects::NESTED_ID_PREFIX;
 use crate::components::class_registry::find_class;
 use crate::grid::object_client::{ObjectClient, receive_until};
+use crate::grid::sessions::RunSession;
 use crate::problems::is_outcome;
 use crate::turn::idempotency::fingerprint;
 use crate::turn::request::payload_form;
@@ -72,6 +73,8 @@ pub(super) struct OutgoingCall {
     pub(super) caller_limit: Instant,
     /// Gets the reads of the callee, if a live method waits for it.
     pub(super) live: Option<LiveReads>,
+    /// The session that the callee joins, if the caller only reads.
+    pub(super) session: Option<Arc<RunSession>>,
 }
 
 impl OutgoingCall {
@@ -269,6 +272,7 @@ impl CallingRun<'_> {
             invoke,
             caller_limit: call_deadline(self.call.deadline),
             live: None,
+            session: None,
         }
     }
 
@@ -332,10 +336,15 @@ pub(super) async fn send(
     let is_shortened = outgoing.caller_limit < until;
     let until = until.min(outgoing.caller_limit);
     let live = (outgoing.live.clone()).map(|live| (live, Box::new(outgoing.invoke.clone())));
+    let session = outgoing.session.clone();
     let call = async move { send_until_accepted(&client, outgoing, until).await };
     let mut outcome = receive_until(call, until).await;
-    if let Some((live, callee)) = &live {
-        live.add_call(callee, &mut outcome);
+    if let Some((opened, reads)) = session.zip(Invoked::reads_of(&mut outcome).as_ref()) {
+        opened.session.add(&reads.session_reads);
+    }
+    match &live {
+        Some((live, callee)) => live.add_call(callee, &mut outcome),
+        None => *Invoked::reads_of(&mut outcome) = None,
     }
 
     let outcome = match outcome {

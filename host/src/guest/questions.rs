@@ -3,6 +3,7 @@
 
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_types::indexes::{QueryOutput, QueryRequest};
 use oprc_types::wire::Condition;
 use oprc_wasm::ObjectRead;
 use oprc_wasm::journal::{Asked, Journal};
@@ -29,16 +30,20 @@ pub(super) fn ask_read(
             let limit = range.limit.to_le_bytes();
             journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
         }
-        ObjectRead::Find { query, limit, .. } => {
-            let limit = limit.to_le_bytes();
+        ObjectRead::Query(QueryRequest { query, output, .. }) => {
             let conditions = encoded(&query.conditions);
-            let mut question = Vec::from(["find", class, &query.order].map(str::as_bytes));
+            let (kind, limit) = match *output {
+                QueryOutput::Page(limit) => ("find", limit),
+                QueryOutput::Objects(limit) => ("query", limit.unwrap_or(0)),
+                QueryOutput::Count(_) => {
+                    return journal.ask(&[b"count", class.as_bytes(), &conditions]);
+                }
+            };
+            let limit = limit.to_le_bytes();
+            let mut question = Vec::from([kind, class, &query.order].map(str::as_bytes));
             question.extend([&query.after[..], &limit[..], &conditions[..]]);
             question.extend(query.fields.iter().map(String::as_bytes));
             journal.ask(&question)
-        }
-        ObjectRead::Count { conditions, .. } => {
-            journal.ask(&[b"count", class.as_bytes(), &encoded(conditions)])
         }
     }
 }

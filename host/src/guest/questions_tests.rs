@@ -45,20 +45,24 @@ fn hashes_of_calls_and_reads_never_change() {
         after: "ab".into(),
         limit: 10,
     });
-    let find = ObjectRead::Find {
-        query: ObjectQuery {
+    let find = ObjectRead::Query(QueryRequest::new(
+        ObjectQuery {
             conditions: conditions.clone(),
             order: "-n".into(),
             fields: vec!["title".into()],
             after: "p".into(),
         },
-        limit: 10,
-        may_scan: false,
-    };
-    let count = ObjectRead::Count {
-        conditions,
-        may_scan: false,
-    };
+        QueryOutput::Page(10),
+        false,
+    ));
+    let count = ObjectRead::Query(QueryRequest::new(
+        ObjectQuery {
+            conditions,
+            ..ObjectQuery::default()
+        },
+        QueryOutput::Count(u64::MAX),
+        false,
+    ));
     for (read, hash) in [
         (field, "3531c2f36bc48090411c159f82293d24"),
         (list, "27c5155bb249741615c370e7b171cee5"),

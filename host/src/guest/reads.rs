@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
+use oprc_mesh::listings::Found;
 use oprc_types::catalog::{ClassUse, MethodKind};
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_types::wire::QueryPage;
 use oprc_wasm::journal::{Answer, Asked, OptionalBytes};
 use oprc_wasm::{CallContext, ObjectRead};
 use tokio::time::Instant;
@@ -19,6 +21,7 @@ use super::questions::ask_read;
 use crate::components::class_registry::replaced;
 use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
+use crate::grid::sessions::{RunSession, SessionKind};
 use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -43,7 +46,9 @@ impl ExternalAccess {
             .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
             .map(OutputGate::of);
         let live = self.live.clone();
-        let is_query = matches!(read, ObjectRead::Find { .. } | ObjectRead::Count { .. });
+        let is_query = matches!(read, ObjectRead::Query(_));
+        let session = self.open_session(own);
+        let is_own_class = own.is_some_and(|own| own.class == *class);
         let can_retry = call.kind != MethodKind::Task && !call.is_replay && !self.effects().any();
 
         Box::pin(async move {
@@ -67,7 +72,15 @@ impl ExternalAccess {
             if is_query {
                 check_query(&client, call, class, can_retry)?;
             }
-            let fetch = |read| fetch(&client, class, read, live.as_ref(), until);
+            let session = session?;
+            let source = Source {
+                client: &client,
+                class,
+                is_own_class,
+                session: session.as_deref(),
+                live: live.as_ref(),
+            };
+            let fetch = |read| source.fetch(read, until);
             let answer = match &live {
                 Some(live) => Box::pin(live.add_read(class, read, fetch)).await,
                 None => fetch(read).await,
@@ -91,49 +104,67 @@ impl ExternalAccess {
     }
 }
 
-/// Makes a read. The expiry of its fields goes to `live`, and not into the answer, which a journal
-/// may store.
-async fn fetch(
-    client: &Arc<ObjectClient>,
-    class: &ClassName,
-    read: ObjectRead,
-    live: Option<&LiveReads>,
-    until: Instant,
-) -> Result<Answer, Problem> {
-    let add_expiry = |in_ms: Option<u64>| {
-        if let Some(live) = live {
-            live.add_expiry(in_ms);
-        }
-    };
-    match read {
-        ObjectRead::Field(object, key) => {
-            let field = client.read_field(class, &object, &key, until).await?;
-            add_expiry(field.as_ref().and_then(|field| field.expires_in_ms));
-            let value = field.map(|field| field.value);
-            Ok(Answer::Field(OptionalBytes { value }))
-        }
-        ObjectRead::List(range) => {
-            let page = client.list_objects(class, &range, until);
-            page.await.map(Answer::Objects)
-        }
-        ObjectRead::Find {
-            query,
-            limit,
-            may_scan,
-        } => {
-            let page = client.find_objects(class, query, limit, may_scan, until);
-            let mut page = page.await?;
-            for found in &mut page.items {
-                add_expiry(found.expires_in_ms.take());
+/// Where the reads of one class come from, and who learns of them.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    client: &'a Arc<ObjectClient>,
+    class: &'a ClassName,
+    /// The run is that of a method of this class.
+    is_own_class: bool,
+    session: Option<&'a RunSession>,
+    live: Option<&'a LiveReads>,
+}
+
+impl Source<'_> {
+    /// Makes a read. The expiry of its fields goes to `live`, and not into the answer, which a
+    /// journal may store.
+    async fn fetch(self, read: ObjectRead, until: Instant) -> Result<Answer, Problem> {
+        let Self { client, class, .. } = self;
+        let add_expiry = |in_ms: Option<u64>| {
+            if let Some(live) = self.live {
+                live.add_expiry(in_ms);
             }
-            Ok(Answer::Matches(page))
-        }
-        ObjectRead::Count {
-            conditions,
-            may_scan,
-        } => {
-            let count = client.count_objects(class, conditions, may_scan, until);
-            count.await.map(Answer::Count)
+        };
+        let searching = self.session.filter(|_| self.is_own_class);
+        let session = self.session.map(|opened| &opened.session);
+
+        match read {
+            ObjectRead::Field(object, key) => {
+                let is_in_session = self.session.is_some_and(|it| it.kind != SessionKind::Turn);
+                let session = session.filter(|_| is_in_session);
+                let field = client.read_field(class, &object, &key, session, until);
+                let field = field.await?;
+                add_expiry(field.as_ref().and_then(|field| field.expires_in_ms));
+                let value = field.map(|field| field.value);
+                Ok(Answer::Field(OptionalBytes { value }))
+            }
+            ObjectRead::List(range) => {
+                if let Some(opened) = searching {
+                    opened.add_search(None);
+                }
+                let page = client.list_objects(class, &range, session, until);
+                page.await.map(Answer::Objects)
+            }
+            ObjectRead::Query(request) => {
+                let searching = searching.filter(|_| !request.is_unchecked);
+                let query = client.plan_query(class, request)?;
+                if let Some(opened) = searching {
+                    opened.add_search(Some(query.plan()));
+                }
+                let mut page = match client.run_query(class, &query, session, until).await? {
+                    Found::Objects(page) => page,
+                    Found::Count(total, _) => return Ok(Answer::Count(total.count)),
+                };
+                for found in &mut page.items {
+                    add_expiry(found.expires_in_ms.take());
+                }
+                Ok(Answer::Matches(QueryPage {
+                    items: page.items,
+                    more: page.more,
+                    is_built: true,
+                    ..QueryPage::default()
+                }))
+            }
         }
     }
 }

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use oprc_mesh::listings::Contention;
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::{Class, InstancePolicy, MethodKind};
 use oprc_types::error::{Code, Problem};
@@ -32,6 +33,7 @@ use super::method_hint::method_hint;
 use super::standing_effects::{allow_retry, is_from_other_team, with_effects};
 use crate::components::class_registry::LoadedClass;
 use crate::grid::object_client::ObjectClient;
+use crate::grid::sessions::LazySession;
 use crate::problems::{checked, final_failure, is_outcome, is_unfinished};
 use crate::turn::idempotency::has_lasting_key;
 use crate::turn::request::{MethodCall, TurnSource};
@@ -348,8 +350,34 @@ pub(crate) async fn run_function(
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
 
-    let reads_only = call.is_read() || class.is_readonly(call.method);
+    if !(call.is_read() || class.is_readonly(call.method)) {
+        return run_once(guests, class, call, claim, &mut None).await;
+    }
+    let mut contention = Contention::default();
+    loop {
+        let wall_ms = class.class.settings.limits.wall_ms;
+        let mut session = Some(LazySession::of_reader(call.invoke, &contention, wall_ms));
+        let mut outcome = run_once(guests, class, call, claim, &mut session).await;
+        let session = session.unwrap_or_default();
+        if session.finish(&mut outcome, call.deadline).await {
+            return outcome;
+        }
+        guests.objects.metrics.record_conflict();
+        Box::pin(contention.back_off(call.deadline)).await?;
+    }
+}
+
+/// Runs a function once. A read-only function has a `session`, which has its reads afterwards.
+async fn run_once(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    claim: Option<&Arc<EffectClaim>>,
+    session: &mut Option<LazySession>,
+) -> Result<Invoked, Problem> {
+    let reads_only = session.is_some();
     let mut access = Box::new(FunctionAccess::new(guests.objects.clone(), reads_only));
+    access.external.session = session.take().unwrap_or_default();
     let live = access.external.record_if_live(call.invoke);
     access.external.claim = claim.cloned();
     access.external.record_clock(call.source.begun_ms());
@@ -368,9 +396,10 @@ pub(crate) async fn run_function(
     }
 
     let has_effects = |access: &FunctionAccess| access.effects().any();
-    let (mut result, access) = guests
+    let (mut result, mut access) = guests
         .attempt(class, call, context.into(), access, has_effects)
         .await;
+    *session = Some(std::mem::take(&mut access.external.session));
     if let Some(log) = &access.external.log
         && result.as_ref().err().is_none_or(is_outcome)
     {

@@ -16,6 +16,7 @@ pub(crate) mod response_streams;
 pub(crate) mod try_messages;
 pub(crate) mod try_upgrade;
 pub(crate) mod try_workflows;
+mod unique_probes;
 pub(crate) mod uploads;
 pub(crate) mod work;
 pub(crate) mod write_object;

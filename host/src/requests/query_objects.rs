@@ -8,18 +8,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{OdgmError, Partition, QueryReader};
+use oprc_odgm::{OdgmError, Partition, QueryReader, Read, Span};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId, PartitionId};
-use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
+use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
+use oprc_types::wire::{
+    Consistency, QueryCount, QueryMatch, QueryObjects, QueryPage, QueryPurpose,
+};
 use oprc_wasm::call_deadline;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::checks::{class_number, known_class, page_limit};
+use super::unique_probes::await_intents;
 use crate::components::class_registry::find_class;
 use crate::executor::TurnExecutor;
 use crate::executor::idle_upgrades::{CONCURRENT_UPGRADES, UPGRADE_PAUSE, upgrade_objects};
+use crate::grid::guarded_reads::GuardedRead;
 use crate::grid::read_consistency::confirm_read;
 use crate::problems::is_unfinished;
 
@@ -38,6 +42,49 @@ struct LogRead<T> {
     skipped: Vec<PartitionId>,
 }
 
+/// A page or a count.
+trait QueryResult: Sized + Send + 'static {
+    /// Reads it from a snapshot. `None` if the index is not built, or a scan exceeds its limits.
+    fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError>;
+
+    /// The ids of the objects whose fields or versions it has.
+    fn objects(&self) -> Vec<String>;
+}
+
+/// The objects of a page, and whether more follow.
+type Page = (Vec<QueryMatch>, bool);
+
+impl QueryResult for Page {
+    fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
+        let limit = query.limit as usize;
+        match query.purpose() {
+            QueryPurpose::Objects | QueryPurpose::IndexState => reader.query(query, limit),
+            QueryPurpose::Keys => reader.keys(query, limit),
+            QueryPurpose::Probe(probe) => {
+                let holders = reader.holders(&query.index, &probe.keys)?;
+                Ok(holders.map(|holders| (holders, false)))
+            }
+        }
+    }
+
+    fn objects(&self) -> Vec<String> {
+        self.0.iter().map(|found| found.object.id.clone()).collect()
+    }
+}
+
+/// A number of objects, and the position of the last one if more follow.
+type Count = (u64, bytes::Bytes);
+
+impl QueryResult for Count {
+    fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
+        reader.count(query)
+    }
+
+    fn objects(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
 /// Reads a page of the objects that a query finds.
 ///
 /// # Errors
@@ -47,12 +94,10 @@ pub(crate) async fn query_objects(
     query: QueryObjects,
     deadline: Instant,
 ) -> Result<QueryPage, Problem> {
-    let limit = match query.limit {
-        0 => 0,
-        limit => page_limit(limit)?,
-    };
-    let page = move |reader: &QueryReader, query: &QueryObjects| reader.query(query, limit);
-    let read = read_when_built(turns, query, deadline, page).await?;
+    if matches!(query.purpose(), QueryPurpose::Objects | QueryPurpose::Keys) {
+        page_limit(query.limit)?;
+    }
+    let read = read_when_built::<Page>(turns, query, deadline).await?;
     let is_built = read.found.is_some();
     let (items, more) = read.found.unwrap_or_default();
     Ok(QueryPage {
@@ -73,7 +118,7 @@ pub(crate) async fn count_objects(
     query: QueryObjects,
     deadline: Instant,
 ) -> Result<QueryCount, Problem> {
-    let read = read_when_built(turns, query, deadline, QueryReader::count).await?;
+    let read = read_when_built::<Count>(turns, query, deadline).await?;
     let is_built = read.found.is_some();
     let (count, last) = read.found.unwrap_or_default();
     Ok(QueryCount {
@@ -86,16 +131,15 @@ pub(crate) async fn count_objects(
 }
 
 /// Repeats [`read_group`] for up to [`INDEX_WAIT`] while the index is not built.
-async fn read_when_built<T: Send + 'static>(
+async fn read_when_built<T: QueryResult>(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, &QueryObjects) -> Result<Option<T>, OdgmError> + Copy + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let until = call_deadline(deadline).min(Instant::now() + INDEX_WAIT);
-    let may_wait = !query.is_scan && query.limit > 0;
+    let may_wait = !query.is_scan && query.purpose() == QueryPurpose::Objects;
     loop {
-        let result = read_group(turns, query.clone(), deadline, read).await?;
+        let result = read_group(turns, query.clone(), deadline).await?;
         if result.found.is_some() || !may_wait || Instant::now() >= until {
             return Ok(result);
         }
@@ -103,17 +147,29 @@ async fn read_when_built<T: Send + 'static>(
     }
 }
 
-/// Calls `read` with a snapshot of the query's first partition, and of the others that share its
-/// group.
+/// A query, with those of its partitions that this host has.
+struct GroupQuery<'t> {
+    turns: &'t TurnExecutor,
+    name: ClassName,
+    class: ClassId,
+    query: QueryObjects,
+    first: Arc<Partition>,
+    others: Vec<Arc<Partition>>,
+    deadline: Instant,
+}
+
+/// What one attempt has read. `None` if objects needed an upgrade, and the query must read again.
+type Attempt<T> = Option<(Option<T>, Option<Span>)>;
+
+/// Reads a snapshot of the query's first partition, and of the others that share its group.
 ///
 /// # Errors
 /// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a
 /// scan gets no thread in time.
-async fn read_group<T: Send + 'static>(
+async fn read_group<T: QueryResult>(
     turns: &TurnExecutor,
     mut query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, &QueryObjects) -> Result<Option<T>, OdgmError> + Copy + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let partitions = std::mem::take(&mut query.partitions);
     let Some((first, others)) = partitions.split_first() else {
@@ -123,51 +179,127 @@ async fn read_group<T: Send + 'static>(
         ));
     };
     let name = known_class(turns, &query.class, query.revision, deadline).await?;
-    let class = class_number(turns, &name, query.class_id)?;
-    let partition = turns.locator.partition(*first)?;
-    let permission = confirm_read(&partition, query.consistency()).await?;
-    let local: Vec<Arc<Partition>> = others
-        .iter()
-        .filter(|_| !query.is_scan)
-        .filter_map(|partition_id| turns.locator.partition(*partition_id).ok())
-        .collect();
+    let local = others.iter().filter(|_| !query.is_scan);
+    let local = local.filter_map(|partition_id| turns.locator.partition(*partition_id).ok());
+    let mut group = GroupQuery {
+        turns,
+        class: class_number(turns, &name, query.class_id)?,
+        name,
+        first: turns.locator.partition(*first)?,
+        others: local.collect(),
+        query,
+        deadline,
+    };
 
-    // early enough for the caller to learn the reason
-    let until = call_deadline(deadline);
-    loop {
-        let mut skipped = others.to_vec();
-        let found = {
-            // The snapshot first, so that the catalog knows the state versions of all its objects.
-            let reader = partition.query_reader(class, &local, query.consistency());
-            skipped.retain(|partition_id| !reader.includes(*partition_id));
-            match prepare_read(turns, &name, &reader, &mut query)? {
-                Some(outdated) => Err(OdgmError::Outdated(outdated)),
-                None if let Some(found) = reader.if_short(&query, read) => found,
+    let is_stale = group.query.consistency() == Consistency::Stale;
+    let (found, stale_ms) = if group.query.purpose() == QueryPurpose::Objects && !is_stale {
+        (group.read_guarded().await?, None)
+    } else {
+        group.read_unguarded().await?
+    };
+    let is_read = |id: &PartitionId| group.others.iter().any(|other| other.id() == *id);
+    Ok(LogRead {
+        found,
+        stale_ms,
+        skipped: others.iter().copied().filter(|id| !is_read(id)).collect(),
+    })
+}
+
+impl GroupQuery<'_> {
+    /// Reads through the conflict table, with the uncommitted writes of the query's session.
+    async fn read_guarded<T: QueryResult>(&mut self) -> Result<Option<T>, Problem> {
+        let (class, first) = (self.class, self.first.clone());
+        let session = self.query.session.take();
+        let session = session.as_deref();
+        let transactions = &self.turns.transactions;
+        let own = transactions
+            .own_writes(session, class, self.deadline)
+            .await?;
+
+        let mut guarded =
+            GuardedRead::new(&first, session, self.query.consistency(), self.deadline);
+        loop {
+            let view = guarded.begin().await?;
+            let mut reader = first.query_reader_in(&view, class, &self.others);
+            for (partition, write) in &own {
+                reader.add_write(*partition, write.clone());
+            }
+            let (found, span) = match self.attempt::<T>(reader).await? {
+                Some((Some(found), span)) => (found, span),
+                Some((None, _)) if self.query.is_scan => return Ok(None),
+                // The snapshot of the session may be older than the end of the build.
+                Some((None, _)) => return guarded.renew().map(|()| None),
                 None => {
-                    let query = query.clone();
-                    let read_long = move || reader.read_long(&query, read);
-                    scan(turns, &name, deadline, read_long).await?
+                    guarded.renew()?;
+                    continue;
                 }
+            };
+
+            let read = Read {
+                class,
+                objects: found.objects(),
+                span: Some(span.unwrap_or(Span::Class)),
+            };
+            let others: Vec<&Partition> = self.others.iter().map(Arc::as_ref).collect();
+            if guarded.end(view, &others, read).await? {
+                return Ok(Some(found));
             }
-        };
-        let found = match found {
-            Err(OdgmError::Outdated(objects)) => {
-                let upgraded = timeout_at(until, upgrade(turns, &name, objects, until));
-                upgraded.await.map_err(|_| still_upgrading(&name))??;
-                continue;
+        }
+    }
+
+    /// Reads the stored state as it is. Also returns its maximum age.
+    async fn read_unguarded<T: QueryResult>(
+        &mut self,
+    ) -> Result<(Option<T>, Option<u64>), Problem> {
+        let consistency = self.query.consistency();
+        let permission = confirm_read(&self.first, consistency).await?;
+        if let QueryPurpose::Probe(_) | QueryPurpose::Keys = self.query.purpose() {
+            await_intents(&self.first, self.class, &self.query, self.deadline).await?;
+        }
+        loop {
+            let reader = self
+                .first
+                .query_reader(self.class, &self.others, consistency);
+            if let Some((found, _)) = self.attempt::<T>(reader).await? {
+                if found.is_none() && self.query.purpose() == QueryPurpose::IndexState {
+                    // The build does not advance without space, so a deployment must not wait.
+                    self.first.check_class_space(self.class)?;
+                }
+                return Ok((found, permission.stale_ms));
             }
-            found => found?,
+        }
+    }
+
+    /// Reads one snapshot. It must be older than the catalog, which then knows the state versions
+    /// of all its objects.
+    async fn attempt<T: QueryResult>(
+        &mut self,
+        reader: QueryReader,
+    ) -> Result<Attempt<T>, Problem> {
+        let Self { turns, name, .. } = self;
+        self.others.retain(|other| reader.includes(other.id()));
+        let (found, span) = match prepare_read(turns, name, &reader, &mut self.query)? {
+            Some(outdated) => (Err(OdgmError::Outdated(outdated)), reader.into_span()),
+            None if let Some(found) = reader.if_short(&self.query, T::read) => {
+                (found, reader.into_span())
+            }
+            None => {
+                let query = self.query.clone();
+                let read_long = move || (reader.read_long(&query, T::read), reader.into_span());
+                scan(turns, name, self.deadline, read_long).await?
+            }
         };
 
-        if found.is_none() && query.limit == 0 {
-            // The build does not advance without space, so a deployment must not wait for it.
-            partition.check_class_space(class)?;
+        match found {
+            Err(OdgmError::Outdated(objects)) => {
+                // early enough for the caller to learn the reason
+                let until = call_deadline(self.deadline);
+                let upgraded = timeout_at(until, upgrade(turns, name, objects, until));
+                upgraded.await.map_err(|_| still_upgrading(name))??;
+                Ok(None)
+            }
+            found => Ok(Some((found?, span))),
         }
-        return Ok(LogRead {
-            found,
-            stale_ms: permission.stale_ms,
-            skipped,
-        });
     }
 }
 
@@ -179,8 +311,8 @@ fn prepare_read(
     reader: &QueryReader,
     query: &mut QueryObjects,
 ) -> Result<Option<Vec<ObjectId>>, Problem> {
-    // It only asks whether exactly this index is built.
-    if query.limit == 0 {
+    // The other purposes are about exactly this index.
+    if query.purpose() != QueryPurpose::Objects {
         return Ok(None);
     }
     let catalog = turns.locator.catalog();

@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use oprc_odgm::{EXPIRY_TIMER, FieldRange, Head, OdgmError, Reader};
+use oprc_odgm::{Change, EXPIRY_TIMER, FieldRange, Head, OdgmError, Read, Reader, Span};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, FieldKey, ObjectId};
 use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{
     Consistency, Field, FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress,
-    ObjectPage, ReadField,
+    ObjectEntry, ObjectPage, ReadField, ReadSession, Tag,
 };
 use tokio::time::Instant;
 
 use super::checks::{class_number, known_class, page_limit};
 use crate::executor::TurnExecutor;
+use crate::grid::guarded_reads::GuardedRead;
 use crate::grid::read_consistency::{confirm_object_read, confirm_read};
 use crate::turn::lifetime::Lifetime;
 use crate::turn::object_location::check_class;
@@ -174,6 +175,9 @@ pub(crate) async fn read_field(
     deadline: Instant,
 ) -> Result<FieldRead, Problem> {
     let key = FieldKey::parse(&read.key)?;
+    if let Some(session) = &read.session {
+        return Box::pin(read_field_in(session, turns, read, &key, deadline)).await;
+    }
     let options = ReadOptions {
         consistency: read.consistency(),
         revision: read.revision,
@@ -183,14 +187,60 @@ pub(crate) async fn read_field(
     let snapshot = object_snapshot(turns, &read.class, &read.object, options).await?;
 
     let value = snapshot.field(&key)?;
-    let value = value
-        .ok_or_else(|| Problem::new(Code::NotFound, format!("the object has no field {key}")))?;
+    let value = value.ok_or_else(|| no_field(&key))?;
     Ok(FieldRead {
         expires_in_ms: snapshot.expires_in_ms(&key)?,
         tag: snapshot.head.tag,
         value,
         stale_ms: snapshot.stale_ms,
     })
+}
+
+/// Reads a field within a session.
+async fn read_field_in(
+    session: &ReadSession,
+    turns: &TurnExecutor,
+    read: &ReadField,
+    key: &FieldKey,
+    deadline: Instant,
+) -> Result<FieldRead, Problem> {
+    let object = ObjectId::parse(&read.object)?;
+    let name = known_class(turns, &read.class, read.revision, deadline).await?;
+    let location = turns.locator.locate(&name, &object)?;
+    let (class, partition) = (location.class, &location.partition);
+    check_class(read.class_id, class)?;
+
+    let own = (turns
+        .transactions
+        .own_writes(Some(session), class, deadline))
+    .await?;
+    let mut own = own.iter().map(|(_, write)| write);
+    let written = own.find(|write| write.object == read.object && !write.keeps(key.as_str()));
+    let now_ms = partition.now_ms();
+    let field = |reader: Reader| {
+        let head = reader.head(class, &object)?;
+        let (value, time) = match (written, &head) {
+            (Some(write), _) => (write.written(key.as_str()), None),
+            (None, None) => (None, None),
+            (None, Some(head)) => (
+                reader.live_field(class, &object, head, key.as_str(), now_ms)?,
+                reader.field_time(class, &object, head, key.as_str())?,
+            ),
+        };
+        let field = value.map(|value| FieldRead {
+            tag: head.map_or_else(Tag::default, |head| head.tag),
+            value,
+            stale_ms: None,
+            expires_in_ms: time.map(|at_ms| at_ms.saturating_sub(now_ms)),
+        });
+        Ok((field, Read::of_object(class, object.as_str())))
+    };
+    let mut guarded = GuardedRead::new(partition, Some(session), read.consistency(), deadline);
+    guarded.run(field).await?.ok_or_else(|| no_field(key))
+}
+
+fn no_field(key: &FieldKey) -> Problem {
+    Problem::new(Code::NotFound, format!("the object has no field {key}"))
 }
 
 /// Reads a page of an object's fields.
@@ -248,12 +298,66 @@ pub(crate) async fn list_objects(
     let name = known_class(turns, &list.class, list.revision, deadline).await?;
     let class = class_number(turns, &name, list.class_id)?;
     let partition = turns.locator.partition(list.partition)?;
-    let permission = confirm_read(&partition, list.consistency()).await?;
-    let reader = partition.snapshot();
-    let (items, more) = reader.objects(class, &list.prefix, &list.after, limit)?;
-    Ok(ObjectPage {
-        items,
-        more,
-        stale_ms: permission.stale_ms,
-    })
+    if list.consistency() == Consistency::Stale {
+        let stale_ms = confirm_read(&partition, Consistency::Stale).await?.stale_ms;
+        let reader = partition.snapshot();
+        let (items, more) = reader.objects(class, &list.prefix, &list.after, limit)?;
+        return Ok(ObjectPage {
+            items,
+            more,
+            stale_ms,
+        });
+    }
+
+    let session = list.session.as_deref();
+    let mut own = turns
+        .transactions
+        .own_writes(session, class, deadline)
+        .await?;
+    own.retain(|(of, write)| {
+        let id = &write.object;
+        *of == list.partition && id.starts_with(&list.prefix) && *id > list.after
+    });
+    let page = |reader: Reader| {
+        // More than the limit, so that the page is not empty after the session's own deletions.
+        let stored = limit + own.len();
+        let (mut items, mut more) = reader.objects(class, &list.prefix, &list.after, stored)?;
+        let last = items.last().filter(|_| more).map(|last| last.id.clone());
+        for (_, write) in &own {
+            let is_in_page = last.as_ref().is_none_or(|last| write.object <= *last);
+            let found = items.binary_search_by(|item| item.id.cmp(&write.object));
+            match (found, write.change == Change::Delete) {
+                (Ok(at), true) => drop(items.remove(at)),
+                (Err(at), false) if is_in_page => {
+                    let (id, tag) = (write.object.clone(), Tag::default());
+                    items.insert(at, ObjectEntry { id, tag });
+                }
+                _ => {}
+            }
+        }
+        more |= items.len() > limit;
+        items.truncate(limit);
+
+        let (prefix, after) = (list.prefix.clone(), list.after.clone());
+        let read = Read {
+            class,
+            objects: Vec::new(),
+            span: Some(Span::Ids {
+                prefix,
+                after,
+                last,
+            }),
+        };
+        let stale_ms = None;
+        Ok((
+            ObjectPage {
+                items,
+                more,
+                stale_ms,
+            },
+            read,
+        ))
+    };
+    let mut guarded = GuardedRead::new(&partition, session, list.consistency(), deadline);
+    guarded.run(page).await
 }

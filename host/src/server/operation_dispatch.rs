@@ -15,13 +15,15 @@ use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{
     Answer, BeginUpload, CatalogRead, ClassStatistics, ClassVersions, CountObjects, Empty,
     Initiator, Invoke, LogPage, NodeStatus, Op, Operation as _, ReadCatalog, ReadLogs,
-    ReadResponseHead, ReadStatistics, TransactionRequest, TransactionStep, WorkerStatus, answer_to,
+    ReadResponseHead, ReadStatistics, SessionEnded, TransactionRequest, TransactionStep,
+    WorkerStatus, answer_to,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::connections::{self, Reports};
 use crate::deploy::{self, DeployContext};
+use crate::durable::lock_record::decode_prepared;
 use crate::events::read_events;
 use crate::executor::TurnExecutor;
 use crate::executor::participant::run_step;
@@ -195,6 +197,13 @@ impl Server {
             }
             Op::Transaction(request) => {
                 answer_to(&request)(run_step(turns, request, deadline).await?)
+            }
+            Op::EndSession(request) => {
+                let partition = turns.locator.partition(request.partition)?;
+                let conflicts = partition.conflicts(decode_prepared);
+                let ended = timeout_at(deadline, conflicts.end_session(&request)).await;
+                let is_valid = ended.unwrap_or(Ok(false))?;
+                answer_to(&request)(SessionEnded { is_valid })
             }
             Op::AwaitObject(request) => {
                 let answer = answer_to(&request);
@@ -376,6 +385,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::SplitGroup(split) => ("split", format!("group {}", split.group)),
         Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
         Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
+        Op::EndSession(request) => ("validate the reads of", request.id.clone()),
         Op::RecordIssuer(record) => ("record the issuer", record.issuer.clone()),
         Op::Finalize(_) => ("finalize", "the cluster".to_owned()),
         // requests between hosts: the part that sends them names the operation

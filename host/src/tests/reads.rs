@@ -225,7 +225,7 @@ async fn other_objects_are_read_from_their_leader() {
     let key = FieldKey::parse("k").unwrap();
     let read = async |id: &str| {
         client
-            .read_field(&class, &ObjectId::parse(id).unwrap(), &key, soon())
+            .read_field(&class, &ObjectId::parse(id).unwrap(), &key, None, soon())
             .await
             .map(|field| field.map(|field| field.value))
     };
@@ -236,12 +236,15 @@ async fn other_objects_are_read_from_their_leader() {
         after: String::new(),
         limit: 10,
     };
-    let page = client.list_objects(&class, &range, soon()).await.unwrap();
+    let page = client
+        .list_objects(&class, &range, None, soon())
+        .await
+        .unwrap();
     assert_eq!((page.items.len(), page.more), (1, false));
     let unknown = ClassName::parse("Unknown").unwrap();
     assert_eq!(
         client
-            .list_objects(&unknown, &range, soon())
+            .list_objects(&unknown, &range, None, soon())
             .await
             .unwrap_err()
             .kind(),

@@ -499,7 +499,7 @@ impl TurnSource {
 
 /// The age of a turn that begins now. Its invocation id orders it among those of the same
 /// millisecond.
-fn new_age(invocation: &str) -> TurnAge {
+pub(crate) fn new_age(invocation: &str) -> TurnAge {
     let mut hasher = DefaultHasher::new();
     invocation.hash(&mut hasher);
     TurnAge {

@@ -43,6 +43,8 @@ pub(crate) struct TurnSnapshot {
     pub(crate) processor_time: Option<Duration>,
     /// A deployment tries code that is not deployed yet on this snapshot, and commits nothing.
     pub(crate) is_trial: bool,
+    /// See [`oprc_types::wire::ReadSession::reserve_ms`].
+    pub(crate) reserve_ms: u64,
     /// The field with the state version, once [`Self::is_outdated`] has read it. The runtime asks
     /// for it again, and in a large object each read goes to the database.
     state_version: OnceLock<Option<Bytes>>,
@@ -100,6 +102,7 @@ impl TurnSnapshot {
             speculative,
             processor_time: None,
             is_trial: false,
+            reserve_ms: 0,
             state_version: OnceLock::new(),
         }))
     }

@@ -3,9 +3,10 @@
 //!
 //! A class that declares no fields is not checked.
 
-use serde_json::Value;
+use std::sync::Arc;
 
 use super::definition::IndexField;
+use super::parsed_schema::ParsedSchema;
 use crate::catalog::{Class, Index, STATE_VERSION_FIELD, StateSchema, StateShape, StoredTypes};
 use crate::error::{Code, Problem};
 use crate::scalar::Scalar;
@@ -77,11 +78,11 @@ pub(super) fn check_queried_fields(
 }
 
 /// The schema of a class's state.
-pub(super) struct DeclaredState(Value);
+pub(super) struct DeclaredState(Arc<ParsedSchema>);
 
 impl DeclaredState {
     pub(super) fn new(state: Option<&StateShape>) -> Self {
-        Self(state.map(StateShape::document).unwrap_or_default())
+        Self(ParsedSchema::of(state))
     }
 
     /// Whether a field is declared as a time, or as a list of times. One instant has many texts.
@@ -179,7 +180,7 @@ impl DeclaredState {
 
     /// The types of the field with this key, which can be an entry of a collection.
     fn types_of(&self, key: &str) -> Result<StoredTypes<'_>, Problem> {
-        let fields = || StateSchema::root(&self.0).properties();
+        let fields = || StateSchema::root(&self.0.document).properties();
         if key == STATE_VERSION_FIELD || fields().next().is_none() {
             return Ok(StoredTypes::any());
         }
@@ -218,7 +219,7 @@ fn invalid(detail: String) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::catalog::Canary;

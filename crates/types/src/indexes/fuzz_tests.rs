@@ -4,9 +4,12 @@ use proptest::prelude::*;
 
 use super::object_query::ObjectQuery;
 use super::query::parse_condition;
+use super::request::{QueryOutput, QueryRequest};
 use crate::catalog::{Class, ClassSettings, Index};
 use crate::error::Code;
-use crate::limits::{FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, QUERY_CONDITIONS_MAX};
+use crate::limits::{
+    FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, QUERY_CONDITIONS_MAX, QUERY_ITEMS_MAX,
+};
 use crate::version::ClusterVersion;
 
 /// Elements of conditions and orders in any order.
@@ -38,6 +41,20 @@ fn query() -> impl Strategy<Value = ObjectQuery> {
     )
 }
 
+/// JSON requests whose members are mostly valid alone. Some requests are cut short.
+fn request() -> impl Strategy<Value = String> {
+    let value = r#"(1|-2\.50e3|1e9999999999|null|true|"x"|"\\ud800"|\[1\]|\{\})"#;
+    let operator = "(eq|ne|lt|lte|gt|gte|starts_with|has|search|like)";
+    let condition = format!(r#""(a|b|c#/d|-)":({value}|\{{"{operator}":{value}\}})"#);
+    let member = format!(
+        r#""where":\{{{condition}(,{condition})?\}}|"(order|fields)":\["-?[ab,]"\]|"limit":-?[0-9]{{1,6}}|"after":"[A-Z=]{{0,14}}"|"(count|scan|snapshot|x)":(true|{value})"#
+    );
+    let document = format!(r"\{{({member})(,({member})){{0,2}}\}}");
+    let document = prop::string::string_regex(&document).unwrap();
+    (document, prop::option::weighted(0.1, 0..40_usize))
+        .prop_map(|(text, end)| text.chars().take(end.unwrap_or(usize::MAX)).collect())
+}
+
 fn class() -> Class {
     let index = |name: &str, fields: &[&str]| Index {
         name: name.to_owned(),
@@ -57,6 +74,20 @@ fn class() -> Class {
 }
 
 proptest! {
+    #[test]
+    fn accepted_request_is_json_within_the_limits(text in request()) {
+        let planned = QueryRequest::from_json(text.as_bytes()).and_then(|request| {
+            assert!(serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok());
+            if let QueryOutput::Objects(Some(limit)) = request.output {
+                assert!((1..=QUERY_ITEMS_MAX).contains(&limit));
+            }
+            request.query.plan(&class(), ClusterVersion::NEWEST)
+        });
+        if let Err(problem) = planned {
+            prop_assert_eq!(problem.kind(), Code::Invalid);
+        }
+    }
+
     #[test]
     fn accepted_condition_has_a_bounded_field_and_value(text in text()) {
         if let Ok(condition) = parse_condition(&text) {

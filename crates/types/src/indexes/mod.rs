@@ -6,13 +6,21 @@ mod definition;
 #[cfg(test)]
 mod fuzz_tests;
 mod object_query;
+mod parsed_schema;
 mod query;
+mod request;
+mod request_json;
+mod result_json;
 mod time;
+pub mod value_keys;
 pub mod words;
 
 pub use declared_fields::fit_indexes_to_state;
 pub use definition::IndexField;
 pub(crate) use definition::{IndexTable, check_index_tables};
 pub use object_query::ObjectQuery;
+pub use parsed_schema::add_initial_values;
 pub use query::parse_condition;
+pub use request::{QueryOutput, QueryRequest};
+pub use result_json::QueryResult;
 pub use time::IndexTime;

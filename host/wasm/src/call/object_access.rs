@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use oprc_types::clock;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::indexes::ObjectQuery;
+use oprc_types::indexes::QueryRequest;
 use oprc_types::key_range::KeyRange;
 use oprc_types::wire;
 use tokio::time::Instant;
@@ -384,21 +384,7 @@ pub enum ObjectRead {
     Field(ObjectId, FieldKey),
     /// The objects whose ids are in a range, in id order. The answer is [`Answer::Objects`].
     List(PageRange),
-    /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer
-    /// than `limit` objects, but has at least one if more follow.
-    Find {
-        /// The query.
-        query: ObjectQuery,
-        /// The maximum number of objects.
-        limit: usize,
-        /// Whether the query may run without an index.
-        may_scan: bool,
-    },
-    /// The number of objects that meet all conditions. The answer is [`Answer::Count`].
-    Count {
-        /// The conditions.
-        conditions: Vec<wire::Condition>,
-        /// Whether the query may run without an index.
-        may_scan: bool,
-    },
+    /// The objects whose fields match a query, or their number. The answer is [`Answer::Matches`]
+    /// or [`Answer::Count`].
+    Query(QueryRequest),
 }

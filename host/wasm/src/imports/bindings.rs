@@ -149,6 +149,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/objects.count-search": async | trappable,
         "oprc:odgm/objects.find": async | trappable,
         "oprc:odgm/objects.search": async | trappable,
+        "oprc:odgm/objects.run-query": async | trappable,
         "oprc:odgm/objects.invoke": async | trappable,
         "oprc:odgm/objects.invoke-as-caller": async | trappable,
         "oprc:odgm/objects.call": async | trappable,

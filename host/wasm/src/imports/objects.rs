@@ -4,7 +4,7 @@ use std::future::poll_fn;
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::indexes::ObjectQuery;
+use oprc_types::indexes::{ObjectQuery, QueryOutput, QueryRequest, QueryResult};
 use oprc_types::limits::{OBJECT_ID_BYTES_MAX, QUERY_CONDITIONS_MAX};
 use oprc_types::wire::{Condition, ConditionOperator, QueryMatch};
 use wasmtime::Result;
@@ -83,11 +83,7 @@ impl objects::Host for StoreData {
             fields: query.fields,
             after: query.after.unwrap_or_default().into(),
         };
-        let read = ObjectRead::Find {
-            query,
-            limit,
-            may_scan,
-        };
+        let read = ObjectRead::Query(QueryRequest::new(query, QueryOutput::Page(limit), may_scan));
         let Answer::Matches(page) = self.read(&class, read).await? else {
             return Err(Answer::unexpected().into());
         };
@@ -118,15 +114,37 @@ impl objects::Host for StoreData {
     ) -> Result<u64> {
         let operation = "objects.count";
         let class = class(&class_name, operation)?;
-        let conditions = conditions(wanted, words, operation)?;
-        let read = ObjectRead::Count {
-            conditions,
-            may_scan,
+        let query = ObjectQuery {
+            conditions: conditions(wanted, words, operation)?,
+            ..ObjectQuery::default()
         };
-        match self.read(&class, read).await? {
+        let request = QueryRequest::new(query, QueryOutput::Count(u64::MAX), may_scan);
+        match self.read(&class, ObjectRead::Query(request)).await? {
             Answer::Count(count) => Ok(count),
             _ => Err(Answer::unexpected().into()),
         }
+    }
+
+    async fn run_query(
+        &mut self,
+        class_name: String,
+        request: String,
+    ) -> Result<Result<String, objects::Problem>> {
+        let class = class(&class_name, "objects.run-query")?;
+        let request = match QueryRequest::from_json(request.as_bytes()) {
+            Ok(request) => request,
+            Err(problem) => return Ok(Err(guest_problem(problem))),
+        };
+        let answer = self.read(&class, ObjectRead::Query(request)).await?;
+        let result = match &answer {
+            Answer::Matches(page) => QueryResult::Objects {
+                items: &page.items,
+                more: page.more,
+            },
+            Answer::Count(count) => QueryResult::Count(*count),
+            _ => return Err(Answer::unexpected().into()),
+        };
+        Ok(Ok(result.to_json()))
     }
 
     async fn invoke(&mut self, to: ObjectRef, method: String, payload: Vec<u8>) -> CallResult {
@@ -203,11 +221,14 @@ fn guest_error(problem: Problem) -> objects::Error {
     if problem.kind() == Code::FunctionError {
         return objects::Error::Failed(problem.error);
     }
-    let code = problem.kind().as_str().to_owned();
-    objects::Error::Problem(objects::Problem {
-        code,
+    objects::Error::Problem(guest_problem(problem))
+}
+
+fn guest_problem(problem: Problem) -> objects::Problem {
+    objects::Problem {
+        code: problem.kind().as_str().to_owned(),
         detail: problem.detail,
-    })
+    }
 }
 
 fn conditions(

@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::indexes::QueryOutput;
 use oprc_types::wire::{Emitted, Field, ObjectPage, QueryPage};
 use tokio::time::Instant;
 
@@ -170,8 +171,10 @@ impl ObjectAccess for MapObject {
                 value: Some(format!("{id}/{key}").into()),
             }),
             ObjectRead::List(_) => Answer::Objects(ObjectPage::default()),
-            ObjectRead::Count { .. } => Answer::Count(0),
-            ObjectRead::Find { .. } => Answer::Matches(QueryPage::default()),
+            ObjectRead::Query(request) => match request.output {
+                QueryOutput::Count(_) => Answer::Count(0),
+                _ => Answer::Matches(QueryPage::default()),
+            },
         };
         std::future::ready(Ok(answer)).boxed()
     }

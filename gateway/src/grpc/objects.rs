@@ -22,7 +22,7 @@ use crate::http::{ReadCondition, etag};
 use crate::operations::object_json::FieldWrites;
 use crate::operations::objects::{self, ObjectWrite};
 use crate::operations::query::{ObjectCount, count_objects};
-use crate::operations::{fields, query};
+use crate::operations::{fields, json_query, query};
 
 /// The implementation of the service.
 pub(super) struct Objects;
@@ -166,6 +166,14 @@ impl ObjectService for Objects {
         let subject = subject(&[&request.get_ref().class_name]);
         respond(count(request).await, "count objects", &subject)
     }
+
+    async fn query(
+        &self,
+        request: Request<pb::QueryRequest>,
+    ) -> Result<Response<pb::QueryResponse>, Status> {
+        let subject = subject(&[&request.get_ref().class_name]);
+        respond(run_query(request).await, "query objects", &subject)
+    }
 }
 
 async fn read(request: Request<pb::GetRequest>) -> Result<pb::GetResponse> {
@@ -288,6 +296,15 @@ async fn count(request: Request<pb::CountRequest>) -> Result<pb::CountResponse> 
         more,
         stale_ms,
     })
+}
+
+async fn run_query(request: Request<pb::QueryRequest>) -> Result<pb::QueryResponse> {
+    let (_, extensions, message) = request.into_parts();
+    let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
+    let consistency = consistency(message.consistency)?;
+    let (json, stale_ms) =
+        json_query::run(context, &class, message.json.as_bytes(), consistency).await?;
+    Ok(pb::QueryResponse { json, stale_ms })
 }
 
 /// What the messages of all writes have in common.

@@ -45,7 +45,7 @@ const LARGE: usize = REQUEST_BYTES_MAX + 64 * KIB;
 const PUBLIC: usize = 4 * KIB;
 
 /// Each method with the name of the same operation in REST, and the size of its request.
-const METHODS: [(&str, &str, &str, Load, Option<usize>); 19] = [
+const METHODS: [(&str, &str, &str, Load, Option<usize>); 20] = [
     (INVOCATIONS, "Invoke", "invoke", Call, Some(LARGE)),
     (INVOCATIONS, "Submit", "submit", Call, Some(LARGE)),
     (
@@ -66,6 +66,7 @@ const METHODS: [(&str, &str, &str, Load, Option<usize>); 19] = [
     (OBJECTS, "List", "list objects", Call, Some(SMALL)),
     (OBJECTS, "Find", "list objects", Call, Some(SMALL)),
     (OBJECTS, "Count", "count objects", Call, Some(SMALL)),
+    (OBJECTS, "Query", "query objects", Call, Some(SMALL)),
     (EVENTS, "Watch", "watch", Stream, Some(SMALL)),
     (HEALTH, "Check", "health", Probe, Some(PUBLIC)),
     (HEALTH, "Watch", "health", Probe, Some(PUBLIC)),

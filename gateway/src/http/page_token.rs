@@ -50,12 +50,14 @@ pub(crate) fn decode(kind: ListingKind, cursor: &str) -> Result<String> {
 /// Those of [`decode`].
 pub(crate) fn decode_position(kind: ListingKind, cursor: &str) -> Result<Vec<u8>> {
     let bytes = URL_SAFE_NO_PAD.decode(cursor).ok();
-    let last = bytes
-        .as_deref()
-        .and_then(|bytes| bytes.strip_prefix(&[VERSION, kind as u8]));
+    let last = bytes.as_deref().and_then(|bytes| position_in(kind, bytes));
+    last.map(<[u8]>::to_vec).ok_or_else(other_listing)
+}
+
+/// Returns the position in the decoded bytes of a cursor; `None` if the cursor is of another kind.
+pub(crate) fn position_in(kind: ListingKind, cursor: &[u8]) -> Option<&[u8]> {
+    let last = cursor.strip_prefix(&[VERSION, kind as u8]);
     last.filter(|last| !last.is_empty())
-        .map(<[u8]>::to_vec)
-        .ok_or_else(other_listing)
 }
 
 /// The error for a cursor that the listing cannot have returned.

@@ -27,7 +27,7 @@ pub struct ObjectSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<HashMap<String, FieldValue>>, nullable = false)]
     pub fields: Option<Box<RawValue>>,
-    /// Requested fields that are too large for a listing.
+    /// Requested fields that were too large for a listing. Absent since cluster version 33.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
 }
@@ -66,6 +66,7 @@ pub(crate) async fn fetch_page(
     let (view, deployed) = context.find_class(class).await?;
     let fetch = |partition_ids: Vec<PartitionId>, after, limit| {
         let query = ListObjects {
+            session: None,
             class: class.to_string(),
             partition: partition_ids[0],
             prefix: page.prefix.clone(),

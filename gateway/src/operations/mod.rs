@@ -9,6 +9,7 @@ pub(crate) mod call;
 pub(crate) mod call_document;
 pub(crate) mod fields;
 pub(crate) mod guest_headers;
+pub(crate) mod json_query;
 pub(crate) mod listing;
 pub(crate) mod object_json;
 pub(crate) mod objects;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{any, get};
 use oprc_types::access::Action;
+use oprc_types::indexes::QueryRequest;
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use utoipa_axum::routes;
 
@@ -107,6 +108,8 @@ fn objects(table: Table) -> Table {
         .group("objects", Load::Call)
         .route("list objects", READ, routes!(query::list))
         .route("count objects", READ, routes!(query::count))
+        .route("query objects", READ, routes!(query::run))
+        .with_body(Some(QueryRequest::JSON_BYTES_MAX))
         .route("read object", READ, routes!(whole::read))
         .route("replace object", WRITE, routes!(whole::replace))
         .route("change object", WRITE, routes!(whole::change))

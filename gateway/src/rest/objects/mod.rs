@@ -2,4 +2,5 @@
 
 pub(crate) mod fields;
 pub(crate) mod query;
+mod query_schema;
 pub(crate) mod whole;

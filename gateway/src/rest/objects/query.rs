@@ -8,11 +8,14 @@ use oprc_types::wire::Condition;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::query_schema::{QueryRequest, QueryResult};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{
-    ConsistencyParam, Json, Listing, ListingKind, Page, PageParams, Path, Query, with_staleness,
+    ConsistencyParam, JSON, Json, JsonText, Listing, ListingKind, Page, PageParams, Path, Query,
+    bytes, with_staleness,
 };
+use crate::operations::json_query;
 use crate::operations::listing::{ObjectSummary, fetch_page};
 use crate::operations::query::{ObjectCount, count_objects, find, next_cursor, position};
 
@@ -105,6 +108,23 @@ pub(crate) async fn count(
     let conditions = parse_conditions(&conditions)?;
     let (count, stale_ms) = count_objects(&context, &class, conditions, consistency.get()).await?;
     Ok(with_staleness(Json(count).into_response(), stale_ms))
+}
+
+/// Query objects
+///
+/// Finds or counts objects by the values of their fields. The request and the result are those of
+/// `objects.run-query` in a component. A class with many objects needs an index for the query.
+#[utoipa::path(post, path = "/api/v1/classes/{class}/query", operation_id = "queryObjects",
+    params(ConsistencyParam), request_body = QueryRequest,
+    responses((status = 200, description = "The result.", body = QueryResult, headers(("Oprc-Stale-Ms")))))]
+pub(crate) async fn run(
+    context: Context,
+    Path(class): Path<ClassName>,
+    Query(consistency): Query<ConsistencyParam>,
+    JsonText(request): JsonText,
+) -> Result<Response> {
+    let (result, stale_ms) = json_query::run(&context, &class, &request, consistency.get()).await?;
+    Ok(with_staleness(bytes(JSON, result), stale_ms))
 }
 
 /// Reads the conditions of a URL.

@@ -54,6 +54,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.get(at("/objects/o/fields")), "read"),
         (http.get(at("/objects/o/fields/count")), "read"),
         (http.get(at("/objects")), "read"),
+        (http.post(at("/query")).json(&json!({})), "read"),
         (http.get(at("/work")), "read"),
         (http.get(at("/work/w")), "read"),
         (

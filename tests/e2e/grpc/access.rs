@@ -68,6 +68,11 @@ async fn each(
         class_name: name(),
         ..Default::default()
     };
+    let query = pb::QueryRequest {
+        class_name: name(),
+        json: "{}".to_owned(),
+        ..Default::default()
+    };
     let fields = pb::ListFieldsRequest {
         class_name: name(),
         object: object(),
@@ -87,6 +92,7 @@ async fn each(
         ("read", objects.list_fields(with(fields, shown)).await.err()),
         ("read", objects.find(with(find, shown)).await.err()),
         ("read", objects.count(with(count, shown)).await.err()),
+        ("read", objects.query(with(query, shown)).await.err()),
         ("read", events.watch(with(watch, shown)).await.err()),
         ("write", objects.delete(with(delete, shown)).await.err()),
     ]

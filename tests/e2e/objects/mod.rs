@@ -13,6 +13,7 @@ mod preconditions;
 pub(crate) mod queries;
 mod queries_cost;
 mod queries_crashes;
+mod queries_json;
 mod queries_scans;
 mod queries_words;
 mod recreation;

@@ -288,8 +288,9 @@ async fn check_commands(server: &Server, class: &Class, last_open: &str) {
 /// Over REST, gRPC and on the command line.
 async fn answers_have_the_requested_fields(server: Server) {
     let class = Class::deploy(&server, "Task", guests::kv(), &index("by-due", &["due"])).await;
+    let notes = "x".repeat(70_000);
     for due in 1..=3 {
-        let fields = json!({ "due": due, "status": "open", "notes": "x".repeat(70_000) });
+        let fields = json!({ "due": due, "status": "open", "notes": notes });
         class
             .object(format!("t{due}"))
             .put(&fields)
@@ -303,7 +304,7 @@ async fn answers_have_the_requested_fields(server: Server) {
         class.path()
     );
     let listed = class.http.get(path).send().await.expect(200).json();
-    let item = |id: &str| json!({ "id": id, "version": 1, "fields": { "status": "open" }, "omitted": ["notes"] });
+    let item = |id: &str| json!({ "id": id, "version": 1, "fields": { "status": "open", "notes": notes } });
     assert_eq!(listed["items"], json!([item("t3"), item("t2")]));
     let table = server
         .cli(&["ls", &class.name, "--order", "due", "--field", "status"])
@@ -334,7 +335,7 @@ async fn answers_have_the_requested_fields(server: Server) {
             (object.fields[0].key.as_str(), &object.fields[0].value[..]),
             ("status", &b"\"open\""[..])
         );
-        assert_eq!(object.omitted, ["notes"]);
+        assert_eq!(object.fields[1].value, json!(notes).to_string().as_bytes());
         find.cursor = page.next;
     }
     assert_eq!(find.cursor, "", "it was the last page");
@@ -445,9 +446,7 @@ async fn methods_and_writes_move_objects(server: Server) {
         .invoke("transfer", json!({ "to": "d", "amount": 17 }))
         .await
         .expect(200);
-    // like lists, queries do not wait for the second partition of a transaction
-    let transferred = || async { (richest().await == ["d", "c", "a", "b"]).then_some(()) };
-    eventually("the transfer is in the index", transferred).await;
+    assert_eq!(richest().await, ["d", "c", "a", "b"]);
     class
         .object("d")
         .invoke("withdraw", json!({ "amount": 99 }))

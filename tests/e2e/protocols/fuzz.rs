@@ -112,7 +112,7 @@ async fn by_rest(server: &Server, class: &Class, rng: &mut StdRng, count: usize)
     }
 }
 
-const METHODS: [&str; 18] = [
+const METHODS: [&str; 19] = [
     "/oprc.v1.InvocationService/Invoke",
     "/oprc.v1.InvocationService/Submit",
     "/oprc.v1.InvocationService/GetInvocation",
@@ -127,6 +127,7 @@ const METHODS: [&str; 18] = [
     "/oprc.v1.ObjectService/List",
     "/oprc.v1.ObjectService/Find",
     "/oprc.v1.ObjectService/Count",
+    "/oprc.v1.ObjectService/Query",
     "/oprc.v1.EventService/Watch",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",

@@ -181,6 +181,7 @@ async fn grid_management(http: &Http) -> Vec<Reply> {
 async fn objects_and_fields(class: &Class) -> Vec<Reply> {
     let http = &class.http;
     let at = |rest: &str| format!("{}{rest}", class.path());
+    let query = |body: Value| http.post(at("/query")).json(&body).send();
     let object = class.object("o");
     vec![
         object
@@ -235,6 +236,8 @@ async fn objects_and_fields(class: &Class) -> Vec<Reply> {
             .send()
             .await
             .expect(400),
+        query(json!({ "fields": ["a"] })).await.expect(200),
+        query(json!({ "count": true })).await.expect(200),
         http.get(at("/statistics")).send().await.expect(200),
         http.get("/api/v1/activity").send().await.expect(200),
     ]

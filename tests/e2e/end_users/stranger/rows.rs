@@ -88,6 +88,9 @@ fn reads(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("GET CLASS/objects?order=owner&field=text")
             .shows(SECRET),
         at.rest("GET CLASS/object-count"),
+        at.rest("POST CLASS/query")
+            .json(&json!({ "order": ["owner"], "fields": ["text"] }))
+            .shows(SECRET),
         at.rest("GET OBJECT").shows(SECRET),
         at.rest("GET OBJECT/fields").shows(SECRET),
         at.rest("GET OBJECT/fields/{key=text}").shows(SECRET),
@@ -288,6 +291,7 @@ fn grpc_reads(at: &Attempt<'_>) -> Vec<Row> {
         object_service!(at, ListRequest),
         object_service!(at, FindRequest, order = "owner"),
         object_service!(at, CountRequest),
+        object_service!(at, QueryRequest, json = "{}"),
         at.grpc("oprc.v1.EventService/Watch", watch),
     ]
 }

@@ -176,6 +176,10 @@ impl Guest for Waiter {
         notes
     }
 
+    fn query(class: String, request: String) -> Result<String, String> {
+        objects::run_query(&class, &request).map_err(|it| format!("{}: {}", it.code, it.detail))
+    }
+
     async fn keep(text: String) {
         fields::set("kept", format!("{text:?}").as_bytes());
     }

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use crate::id::ClassName;
-use crate::indexes::{IndexField, IndexTime, words};
+use crate::indexes::{IndexField, IndexTime, value_keys, words};
 use crate::key_range::KeyRange;
 use crate::read_set::{Dependency, DependencyKind};
 use crate::scalar::Scalar;
@@ -238,22 +238,23 @@ fn bound_of(value: &Scalar<'_>) -> String {
         .unwrap_or_default()
 }
 
-/// The order of two values, if it is the same whether or not their index has times.
+/// The order of two values of one type, if it is the same whether or not their index has times.
 fn certain_order(value: &Scalar<'_>, other: &Scalar<'_>) -> Option<Ordering> {
-    match (value, other) {
-        (Scalar::Number(value), Scalar::Number(other)) => {
-            value.parse::<f64>().ok()?.partial_cmp(&other.parse().ok()?)
-        }
-        (Scalar::Text(value), Scalar::Text(other)) => {
-            let of_texts = value.cmp(other);
-            match [value, other].map(|text| IndexTime::parse_or_utc(text)) {
-                [None, None] => Some(of_texts),
-                [Some(value), Some(other)] => Some(of_texts).filter(|it| *it == value.cmp(&other)),
-                _ => None,
-            }
-        }
-        _ => None,
-    }
+    let keys = |is_time| {
+        let field = IndexField {
+            is_time,
+            ..IndexField::ascending("")
+        };
+        [value, other].map(|scalar| {
+            let mut key = Vec::new();
+            value_keys::push_value(&mut key, field, scalar);
+            key
+        })
+    };
+    let order = |[left, right]: &[Vec<u8>; 2]| (left[0] == right[0]).then(|| left.cmp(right));
+    let (plain, times) = (keys(false), keys(true));
+    let are_no_times = times.iter().all(|key| key[0] == value_keys::NULL);
+    order(&plain).filter(|it| are_no_times || order(&times) == Some(*it))
 }
 
 /// The condition that probably has the fewest objects, with its term: the id of a user is longer

@@ -38,6 +38,7 @@ pub mod path_segment;
 pub mod plain_json;
 pub mod printable;
 pub mod rate_limits;
+pub mod ordered_text;
 pub mod read_set;
 pub mod scalar;
 pub mod schedules;

@@ -1,16 +1,8 @@
 //! The keys of index rows: a byte for the section, the values of an object's fields as bytes that
 //! sort like the values, then its id.
 //!
-//! | value | bytes |
-//! | --- | --- |
-//! | none, or one that cannot be compared | `01` |
-//! | `false`, `true` | `02`, and `00` or `01` |
-//! | number | `03`, `00` to `02` for its sign, then its magnitude: see [`push_number`] |
-//! | text | `04`, the escaped text up to [`INDEX_TEXT_BYTES_MAX`], and `01` if it is longer, otherwise `00` |
-//! | time, in a field that has times | `05`, 8 bytes for the seconds since 1970, 4 bytes for the nanoseconds |
-//! | record | `06` |
-//! | list | `07` |
-//! | in place of the elements of a list that is too long for a row each | `08` |
+//! [`oprc_types::indexes::value_keys`] has the bytes of each value. The byte `08` stands in place of
+//! the elements of a list that is too long for a row each.
 //!
 //! A field with words has `01` in place of its value. Its elements are the beginnings of its words,
 //! as texts.
@@ -22,23 +14,19 @@
 use std::ops::Range;
 
 use oprc_types::catalog::Index;
-use oprc_types::indexes::{IndexField, IndexTime, words};
-use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
+pub(super) use oprc_types::indexes::value_keys::invert;
+use oprc_types::indexes::value_keys::{BOOL, LIST, NULL, NUMBER, TEXT, TIME, push_value};
+use oprc_types::indexes::{IndexField, words};
+use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX};
+use oprc_types::ordered_text::{ESCAPE, ESCAPED_ZERO};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::Condition;
 use oprc_types::wire::ConditionOperator::{
     AtLeast, AtMost, Equal, Greater, Has, Less, NotEqual, Prefix, Search,
 };
 
-use crate::storage::key_encoding::{ESCAPE, ESCAPED_ZERO, prefix_end, push_bytes, push_text};
+use crate::storage::key_encoding::{prefix_end, push_text};
 
-const NULL: u8 = 0x01;
-const BOOL: u8 = 0x02;
-const NUMBER: u8 = 0x03;
-const TEXT: u8 = 0x04;
-const TIME: u8 = 0x05;
-const RECORD: u8 = 0x06;
-const LIST: u8 = 0x07;
 const LONG_LIST: u8 = 0x08;
 
 /// The section with one row for each object. Section `n` has the rows for the elements of the
@@ -139,92 +127,6 @@ pub(crate) fn row_key(rows: Vec<u8>, values: &[u8], object: &str) -> Vec<u8> {
     key.extend_from_slice(values);
     push_text(&mut key, object);
     key
-}
-
-/// Inverts all bits, which reverses the order of the bytes.
-pub(super) fn invert(bytes: &mut [u8]) {
-    for byte in bytes {
-        *byte = !*byte;
-    }
-}
-
-/// Appends a value in ascending order.
-fn push_value(key: &mut Vec<u8>, field: IndexField<'_>, scalar: &Scalar<'_>) {
-    if field.is_time && !matches!(scalar, Scalar::List(_)) {
-        push_time(key, scalar);
-    } else {
-        push_scalar(key, scalar);
-    }
-}
-
-/// Appends a time. Any other value counts as missing.
-fn push_time(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
-    if let Scalar::Text(text) = scalar
-        && let Some(IndexTime {
-            seconds,
-            nanoseconds,
-        }) = IndexTime::parse_or_utc(text)
-    {
-        key.push(TIME);
-        key.extend((seconds ^ i64::MIN).to_be_bytes()); // with the sign bit inverted, negative numbers come first
-        key.extend(nanoseconds.to_be_bytes());
-    } else {
-        key.push(NULL);
-    }
-}
-
-fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
-    match scalar {
-        Scalar::Null => key.push(NULL),
-        Scalar::Record => key.push(RECORD),
-        Scalar::List(_) => key.push(LIST),
-        Scalar::Bool(value) => key.extend([BOOL, u8::from(*value)]),
-        Scalar::Number(text) => push_number(key, text),
-        Scalar::Text(text) => {
-            let text = text.as_bytes();
-            key.push(TEXT);
-            push_bytes(key, &text[..text.len().min(INDEX_TEXT_BYTES_MAX)]);
-            key.push(u8::from(text.len() > INDEX_TEXT_BYTES_MAX));
-        }
-    }
-}
-
-/// Appends a number in the form of JSON, by its exact decimal value.
-///
-/// The magnitude is `0.DIGITS` times a power of ten, without zeros at either end of the digits. Its
-/// bytes are 4 for the exponent, the digits up to [`INDEX_TEXT_BYTES_MAX`], and `01` if there are
-/// more, otherwise `00`. They are inverted for a negative number, and zero has none. Conditions
-/// have neither more digits nor larger exponents than fit, so each comparison with them is exact.
-fn push_number(key: &mut Vec<u8>, text: &str) {
-    let is_negative = text.starts_with('-');
-    let magnitude = text.trim_start_matches('-');
-    let (mantissa, exponent) = magnitude.split_once(['e', 'E']).unwrap_or((magnitude, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let written = [whole, fraction].concat();
-    let significant = written.trim_start_matches('0');
-    let digits = significant.trim_end_matches('0').as_bytes();
-    if digits.is_empty() {
-        key.extend([NUMBER, 1]);
-        return;
-    }
-
-    let length = |digits: &str| i32::try_from(digits.len()).unwrap_or(i32::MAX);
-    let overflow = if exponent.starts_with('-') {
-        i32::MIN
-    } else {
-        i32::MAX
-    };
-    let exponent = exponent.parse::<i32>().unwrap_or(overflow);
-    let exponent = exponent.saturating_add(length(significant) - length(fraction));
-
-    key.extend([NUMBER, if is_negative { 0 } else { 2 }]);
-    let begin = key.len();
-    key.extend((exponent ^ i32::MIN).to_be_bytes());
-    key.extend(digits.iter().take(INDEX_TEXT_BYTES_MAX));
-    key.push(u8::from(digits.len() > INDEX_TEXT_BYTES_MAX));
-    if is_negative {
-        invert(&mut key[begin..]);
-    }
 }
 
 /// Whether one of the `values` of a main row stands for a missing value.

@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 
+use oprc_types::limits::INDEX_TEXT_BYTES_MAX;
 use oprc_types::wire::ConditionOperator;
 use proptest::prelude::*;
 
@@ -300,4 +301,37 @@ fn assigned_bytes_never_change() {
         time_key("1970-01-01T00:00:01.000000002Z"),
         [5, 0x80, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 2]
     );
+}
+
+#[test]
+fn missing_value_is_found_behind_values_of_each_type() {
+    let values = [
+        "true",
+        "0",
+        "-1.5e3",
+        "256",
+        r#""a\u0000\u0001""#,
+        r#""2027-01-01""#,
+        "[1]",
+    ];
+    for (first, is_time) in [("a", false), ("-a", false), ("a", true), ("-a", true)] {
+        let index = Index {
+            fields: vec![first.into(), "-b".into()],
+            times: Vec::from_iter(is_time.then(|| "a".into())),
+            ..Index::default()
+        };
+        for value in values.iter().filter(|it| !is_time || it.contains("2027")) {
+            for (last, is_missing) in [("null", true), ("1", false)] {
+                let mut row = Vec::new();
+                for (field, content) in index.parsed_fields().zip([*value, last]) {
+                    push_field(&mut row, field, Some(content.as_bytes()));
+                }
+                assert_eq!(
+                    has_missing_value(&index, &row),
+                    is_missing,
+                    "{first} {value} {last}"
+                );
+            }
+        }
+    }
 }

@@ -1,28 +1,14 @@
 //! Encoding of numbers and text in keys, so that the order of the bytes is the order of the values.
 //!
-//! Numbers are big-endian. Text inside a key is escaped: the byte `00` becomes `00 ff`, and `00 00`
-//! ends the text. So no text is a prefix of another one, and keys sort like the plain text.
+//! Numbers are big-endian. Text inside a key is escaped: see [`oprc_types::ordered_text`].
+
+use oprc_types::ordered_text::{ESCAPE, ESCAPED_END, ESCAPED_ZERO, push_bytes};
 
 use crate::error::OdgmError;
-
-pub(crate) const ESCAPE: u8 = 0x00;
-pub(crate) const ESCAPED_ZERO: u8 = 0xff;
-const ESCAPED_END: u8 = 0x00;
 
 /// Appends escaped text and its end to a key.
 pub(crate) fn push_text(key: &mut Vec<u8>, text: &str) {
     push_bytes(key, text.as_bytes());
-}
-
-/// Like [`push_text`], for text that may end within a character.
-pub(crate) fn push_bytes(key: &mut Vec<u8>, bytes: &[u8]) {
-    for &byte in bytes {
-        key.push(byte);
-        if byte == ESCAPE {
-            key.push(ESCAPED_ZERO);
-        }
-    }
-    key.extend_from_slice(&[ESCAPE, ESCAPED_END]);
 }
 
 /// Removes escaped text from the front of a key. `None` if the key does not begin with such text.

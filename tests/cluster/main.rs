@@ -29,6 +29,7 @@ mod fault_injection;
 mod guest_logs;
 mod indexed_objects;
 mod indexes;
+mod isolation_races;
 mod key_revocation;
 mod linearizable;
 mod log_split;

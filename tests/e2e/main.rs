@@ -23,6 +23,7 @@ mod end_users;
 mod grpc;
 mod guest_http;
 mod guest_languages;
+mod isolation;
 mod limits;
 mod messaging;
 mod objects;

@@ -91,6 +91,11 @@ pub fn purse() -> Bytes {
     built("tests/guests/purse")
 }
 
+/// From `tests/guests`: runs the steps of [`crate::scripted`].
+pub fn scripted() -> Bytes {
+    built("tests/guests/scripted")
+}
+
 /// From `tests/guests`: the four classes of [`crate::box_office`].
 pub fn box_office() -> Bytes {
     built("tests/guests/box_office")

@@ -64,6 +64,7 @@ mod resources;
 mod runtime;
 mod s3_server;
 pub mod saga;
+pub mod scripted;
 pub mod seed;
 mod server;
 pub mod svg_chart;

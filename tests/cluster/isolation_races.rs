@@ -86,14 +86,14 @@ fn failover_between_two_reads_shows_no_part_of_a_transfer() {
         let _logs_on_panic = cluster.show_logs_on_panic();
         let gate = Gate::new().await;
         let class = deploy(&cluster, &gate, "").await;
-        let (payee, payer, leader) = led_apart(&cluster, &class).await;
+        let (receiver, payer, leader) = led_apart(&cluster, &class).await;
         put(&payer, "n", 1).await.ok();
-        put(&payee, "n", 1).await.ok();
-        let reads = [get(&payer, "n"), gate.wait(), get(&payee, "n")];
+        put(&receiver, "n", 1).await.ok();
+        let reads = [get(&payer, "n"), gate.wait(), get(&receiver, "n")];
 
-        let reply = gate.hold(read(&payee, &reads), async {
+        let reply = gate.hold(read(&receiver, &reads), async {
             cluster.kill(Party::Host(leader));
-            let transfer = [add("n", -1), call(&payee, &[add("n", 1)])];
+            let transfer = [add("n", -1), call(&receiver, &[add("n", 1)])];
             decided(transact(&payer, &transfer), "k").await.ok();
         });
         let seen = reply.await.expect(200).json();
@@ -115,8 +115,8 @@ fn split_between_the_read_and_the_validation_causes_a_retry() {
         let (users, rivals) = objects.split_at(12);
         let mut calls = Vec::new();
         for (number, user) in users.iter().enumerate() {
-            let used = count(&class, &equal("email", number));
-            let register = [used, require_below(1), gate.wait(), set("email", number)];
+            let taken = count(&class, &equal("email", number));
+            let register = [taken, require_below(1), gate.wait(), set("email", number)];
             calls.push(transact(user, &register));
         }
         let all = count(&class, &json!({ "where": [["email", ">=", 0]] }));

@@ -35,8 +35,8 @@ fn transaction_with_an_unknown_outcome_leaves_one_holder() {
             let (check, refusal) = if is_unique {
                 (vec![], Code::UniqueViolation)
             } else {
-                let used = count(&class, &equal("email", "al"));
-                (vec![used, require_below(1)], Code::FunctionError)
+                let taken = count(&class, &equal("email", "al"));
+                (vec![taken, require_below(1)], Code::FunctionError)
             };
             let register = [check, vec![set("email", "al")]].concat();
             let first = transact(&caller, &[add("n", 1), call(&user, &register)]);
@@ -69,12 +69,12 @@ fn replayed_durable_turn_does_not_collide_with_its_first_run() {
         let _logs_on_panic = server.show_logs_on_panic();
         let gate = Gate::new().await;
         let class = deploy(&server, &gate, &unique_index(&["email"])).await;
-        let [caller, callee, holder, late] = spread(&class).await;
+        let [caller, target, holder, late] = spread(&class).await;
         put(&holder, "email", "cy").await.ok();
 
         for (object, email, is_free) in [(&caller, "al", true), (&late, "cy", false)] {
             let own = format!("callee of {email}");
-            let nested = call(&callee, &[set("email", own), add("n", 1)]);
+            let nested = call(&target, &[set("email", own), add("n", 1)]);
             let turn = write(object, &[set("email", email), nested]);
             let turn = turn.header("idempotency-key", email);
             dies_at(&server, "after-call", async || {
@@ -90,7 +90,7 @@ fn replayed_durable_turn_does_not_collide_with_its_first_run() {
         assert_eq!(holders(&class, "email", "al").await, [caller.id]);
         assert_eq!(holders(&class, "email", "cy").await, [holder.id]);
         let expected = json!({ "email": "callee of cy", "n": 2 });
-        assert_eq!(callee.fields().await, expected);
+        assert_eq!(target.fields().await, expected);
         put(&late, "email", "bo").await.expect(201);
     });
 }

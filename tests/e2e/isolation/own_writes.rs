@@ -169,11 +169,11 @@ async fn callee_sees_the_writes_of_its_transaction(server: Server) {
 async fn writes_of_a_failed_callee_are_not_seen(server: Server) {
     let gate = Gate::new().await;
     let class = deploy_indexed(&server, &gate).await;
-    let [caller, callee] = spread(&class).await;
+    let [caller, target] = spread(&class).await;
     let values = find(&class, &json!({ "order": "n", "field": "n" }));
     let steps = [
-        call(&callee, &[set("n", 1)]),
-        ask(&callee, "write", &[set("n", 2), values.clone(), fail()]),
+        call(&target, &[set("n", 1)]),
+        ask(&target, "write", &[set("n", 2), values.clone(), fail()]),
         values,
     ];
     let seen = results(transact(&caller, &steps)).await;
@@ -183,11 +183,11 @@ async fn writes_of_a_failed_callee_are_not_seen(server: Server) {
 async fn others_do_not_see_uncommitted_writes(server: Server) {
     let gate = Gate::new().await;
     let class = deploy_indexed(&server, &gate).await;
-    let [caller, callee, other] = spread(&class).await;
+    let [caller, target, other] = spread(&class).await;
     let ones = [count(&class, &equal("n", 1))];
     let steps = [
         set("n", 1),
-        call(&callee, &[set("n", 1)]),
+        call(&target, &[set("n", 1)]),
         ones[0].clone(),
         gate.wait(),
         fail(),

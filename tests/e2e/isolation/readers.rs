@@ -37,22 +37,22 @@ fn total(value: &Value) -> i64 {
 async fn transfer_between_two_reads_is_not_seen_in_part(server: Server) {
     let gate = Gate::new().await;
     let class = deploy(&server, &gate, &index(&["n"])).await;
-    let [payer, payee, other] = spread(&class).await;
+    let [payer, receiver, other] = spread(&class).await;
     put(&payer, "n", 100).await.ok();
-    put(&payee, "n", 0).await.ok();
+    put(&receiver, "n", 0).await.ok();
     let by_call = |account| ask(account, "read", &[field("n")]);
     let small = json!({ "where": [["n", ">=", 0], ["n", "<", 50]], "field": "n" });
 
     for reader in [
-        read(&payer, &[field("n"), gate.wait(), get(&payee, "n")]),
-        read(&payer, &[field("n"), gate.wait(), by_call(&payee)]),
+        read(&payer, &[field("n"), gate.wait(), get(&receiver, "n")]),
+        read(&payer, &[field("n"), gate.wait(), by_call(&receiver)]),
         read(&payer, &[field("n"), gate.wait(), find(&class, &small)]),
-        read(&payer, &[get(&payee, "n"), gate.wait(), field("n")]),
-        read(&other, &[by_call(&payer), gate.wait(), by_call(&payee)]),
-        read_function(&class, &[get(&payer, "n"), gate.wait(), by_call(&payee)]),
+        read(&payer, &[get(&receiver, "n"), gate.wait(), field("n")]),
+        read(&other, &[by_call(&payer), gate.wait(), by_call(&receiver)]),
+        read_function(&class, &[get(&payer, "n"), gate.wait(), by_call(&receiver)]),
     ] {
         let reply = gate.hold(reader, async {
-            results(transfer(&payer, &payee)).await;
+            results(transfer(&payer, &receiver)).await;
         });
         let reply = reply.await.expect(200);
         assert_eq!(total(&reply.json()), 100, "{reply:?}");
@@ -130,16 +130,16 @@ async fn reader_in_one_group_causes_no_retry(server: Server) {
     let (gate, writer_runs) = (Gate::new().await, Gate::new().await);
     let readers = deploy(&server, &gate, "").await;
     let class = deploy(&server, &writer_runs, &index(&["n"])).await;
-    let [payer, payee] = spread(&class).await;
+    let [payer, receiver] = spread(&class).await;
     put(&payer, "n", 100).await.ok();
-    put(&payee, "n", 0).await.ok();
+    put(&receiver, "n", 0).await.ok();
     let all = find(&class, &json!({ "order": "n", "field": "n" }));
     let reads = [all.clone(), gate.wait(), all.clone(), get(&payer, "n")];
     let transfer = [
         writer_runs.wait(),
         all,
         add("n", -1),
-        call(&payee, &[add("n", 1)]),
+        call(&receiver, &[add("n", 1)]),
     ];
 
     let reply = gate.hold(read(&readers.object("reader"), &reads), async {

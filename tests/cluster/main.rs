@@ -47,6 +47,7 @@ mod quorum_loss_recovery;
 mod redundancy;
 mod replica_verification;
 mod router;
+mod serializability;
 mod single_host;
 mod snapshot_transfer;
 mod soak;

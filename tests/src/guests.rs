@@ -91,6 +91,11 @@ pub fn purse() -> Bytes {
     built("tests/guests/purse")
 }
 
+/// From `tests/guests`: runs programs that query and write several objects.
+pub fn shelf() -> Bytes {
+    built("tests/guests/shelf")
+}
+
 /// From `tests/guests`: runs the steps of [`crate::scripted`].
 pub fn scripted() -> Bytes {
     built("tests/guests/scripted")

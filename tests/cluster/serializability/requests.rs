@@ -1,0 +1,120 @@
+//! Translates programs into requests, and responses into outcomes.
+
+use oprc_tests::{Call, Class, Reply};
+use serde_json::{Value, json};
+
+use super::model::{Field, Item, Outcome, Range, Step, name};
+use super::programs::Route;
+
+/// The problems of a nested call that a fault or a time limit explains.
+const FAULTS: [&str; 5] = [
+    "call-timeout",
+    "deadline",
+    "no-quorum",
+    "unavailable",
+    "wall-limit",
+];
+
+/// The request that runs a program.
+pub(super) fn request(class: &Class, route: Route, steps: &[Step]) -> Call {
+    let call = match route {
+        Route::Atomic(id) => class.object(name(id)).method("transact"),
+        Route::Plain(id) => class.object(name(id)).method("write"),
+        Route::ReadOnly(id) => class.object(name(id)).method("read"),
+        Route::Function => class.function("read"),
+        Route::Rest => return rest_request(class, steps[0]),
+    };
+    let steps: Vec<_> = steps.iter().copied().map(step_json).collect();
+    call.json(&json!({ "class": class.name, "steps": steps }))
+}
+
+fn rest_request(class: &Class, step: Step) -> Call {
+    let query = class.http.post(format!("{}/query", class.path()));
+    let condition = |it: Range| json!({ key(it.field): { "gte": it.start, "lt": it.end } });
+    match step {
+        Step::Put(id, Item { rank, tag, stamp }) => {
+            let fields = json!({ "rank": rank, "tag": tag, "stamp": stamp });
+            class.object(name(id)).put(&fields)
+        }
+        Step::Delete(id) => class.object(name(id)).delete(),
+        Step::Count(_, range) => query.json(&json!({ "where": condition(range), "count": true })),
+        Step::Find(range, limit) => query.json(&json!({
+            "where": condition(range),
+            "order": [key(range.field)],
+            "fields": ["stamp"],
+            "limit": limit,
+        })),
+        _ => panic!("the test has no REST request for {step:?}"),
+    }
+}
+
+fn step_json(step: Step) -> Value {
+    let range = |it: Range| json!({ "field": key(it.field), "start": it.start, "end": it.end });
+    match step {
+        Step::Find(it, limit) => json!({ "find": { "range": range(it), "limit": limit } }),
+        Step::Count(id, it) => json!({ "count": { "id": name(id), "range": range(it) } }),
+        Step::List(after, limit) => json!({ "list": { "after": name(after), "limit": limit } }),
+        Step::Get(id) => json!({ "get": name(id) }),
+        Step::Ask(id) => json!({ "ask": name(id) }),
+        Step::Put(id, Item { rank, tag, stamp }) => {
+            json!({ "put": { "id": name(id), "rank": rank, "tag": tag, "stamp": stamp } })
+        }
+        Step::Delete(id) => json!({ "delete": name(id) }),
+        Step::Refuse => json!("refuse"),
+    }
+}
+
+fn key(field: Field) -> &'static str {
+    match field {
+        Field::Rank => "rank",
+        Field::Tag => "tag",
+    }
+}
+
+/// The outcome in a response, or `None` if the client has to retry. Panics for a response that
+/// neither the program nor a fault explains.
+pub(super) fn outcome(route: Route, steps: &[Step], reply: &Reply) -> Option<Outcome> {
+    if reply.is_transient() {
+        // Only a stored failure is final. Any other attempt may still commit.
+        return reply
+            .header("idempotency-replayed")
+            .map(|_| Outcome::Aborted);
+    }
+    Some(match (route, steps[0], reply.status) {
+        (Route::Rest, Step::Put(..) | Step::Delete(_), 200..300) => Outcome::Written,
+        (Route::Rest, Step::Delete(_), 404) => Outcome::Written,
+        (Route::Rest, _, 200) => Outcome::Committed(vec![query_result(&reply.json())]),
+        (_, _, 200) => Outcome::Committed(strings(&reply.json())),
+        _ => failure(reply),
+    })
+}
+
+fn failure(reply: &Reply) -> Outcome {
+    let problem = reply.json();
+    let error = &problem["error"];
+    if problem["code"] == "unique-violation" {
+        Outcome::UniqueViolation
+    } else if error["refused"].is_array() {
+        Outcome::Refused(strings(&error["refused"]))
+    } else {
+        let is_fault = FAULTS.iter().any(|code| error["problem"] == *code);
+        assert!(is_fault, "no fault explains this response: {reply:?}");
+        Outcome::Aborted
+    }
+}
+
+/// The result of a client's query, in the form in which the guest returns it.
+fn query_result(result: &Value) -> String {
+    let Some(items) = result["items"].as_array() else {
+        return result["count"].to_string();
+    };
+    let matches = items.iter().map(|item| {
+        let id = item["id"].as_str().unwrap();
+        format!("{id}={}", item["fields"]["stamp"])
+    });
+    matches.collect::<Vec<_>>().join(" ")
+}
+
+fn strings(list: &Value) -> Vec<String> {
+    serde_json::from_value(list.clone()).unwrap()
+}

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use oprc_odgm::{BeginLock, Commit, LockChange};
+use oprc_odgm::{BeginLock, Commit, LockChange, Partition};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, NodeId, ObjectId};
@@ -44,6 +44,9 @@ impl Drop for UndecidedCommit {
         }
     }
 }
+
+/// The objects that commit with the method's own entry, and the branches that need other entries.
+type LocalAndOthers = (Vec<LockedObject>, Vec<Branch>);
 
 /// The class number of records that belong to a partition, and to no class.
 pub(super) const NO_CLASS: ClassId = ClassId::NONE;
@@ -101,34 +104,15 @@ impl TransactionScope {
         let reads_only = has_failed || (write_set.is_empty() && !self.has_written());
 
         let mut participants = Participants::default();
-        let mut objects = Vec::with_capacity(1);
-        let mut awaiting = Vec::new();
-        let mut is_cross_partition = false;
-        for branch in self.branches() {
-            let local = if branch.partition == transaction.coordinator {
-                host.branches.remove(&transaction.id, branch.partition)
-            } else if !ticket.needs_two_phases
-                && let Some(local) = host.branches.remove_if_in_group(
-                    &transaction.id,
-                    branch.partition,
-                    &snapshot.location.partition,
-                )
-            {
-                is_cross_partition = true;
-                Some(local)
-            } else {
-                awaiting.push(branch);
-                continue;
-            };
-            let Some(local) = local.filter(|local| local.id == branch.id) else {
-                return Ok(run_again(snapshot));
-            };
-            local.take_objects(&mut objects)?;
-        }
+        let own = &snapshot.location.partition;
+        let Some((objects, mut awaiting)) = self.take_local(own, ticket.needs_two_phases)? else {
+            return Ok(run_again(snapshot));
+        };
+        let mut partitions = objects.iter().map(|it| it.snapshot.location.partition.id());
+        let is_cross_partition = partitions.any(|id| id != transaction.coordinator);
 
         // A split can have moved the method's own partition to another group before one of its
         // calls.
-        let own = &snapshot.location.partition;
         let mut snapshots = objects.iter().map(|locked| &locked.snapshot);
         if !snapshots.all(|other| own.can_commit_with(&other.location.partition)) {
             return Ok(run_again(snapshot));
@@ -207,6 +191,37 @@ impl TransactionScope {
             }
         }
         result
+    }
+
+    /// Takes the objects that can commit in one entry with the method's `own` partition. Also
+    /// returns the other branches. `None` if a branch is lost.
+    fn take_local(
+        &self,
+        own: &Partition,
+        needs_two_phases: bool,
+    ) -> Result<Option<LocalAndOthers>, Problem> {
+        let (branches, transaction) = (&self.host.branches, &self.transaction);
+        let mut objects = Vec::with_capacity(1);
+        let mut others = Vec::new();
+        for branch in self.branches() {
+            let local = if branch.partition == transaction.coordinator {
+                branches.remove(&transaction.id, branch.partition)
+            } else if !needs_two_phases
+                && let Some(local) =
+                    branches.remove_if_in_group(&transaction.id, branch.partition, own)
+            {
+                Some(local)
+            } else {
+                others.push(branch);
+                continue;
+            };
+
+            let Some(local) = local.filter(|local| local.id == branch.id) else {
+                return Ok(None);
+            };
+            local.take_objects(&mut objects)?;
+        }
+        Ok(Some((objects, others)))
     }
 
     /// Prepares the branches that need entries of their own. Returns those that wait for the

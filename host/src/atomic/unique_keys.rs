@@ -26,6 +26,8 @@ pub(crate) struct UniqueChanges {
     pub(crate) changes: Vec<UniqueChange>,
     /// See [`CommitCheck::unique_indexes`].
     indexes: usize,
+    /// The commit upgrades the state of its object.
+    is_upgrade: bool,
 }
 
 impl UniqueChanges {
@@ -37,6 +39,7 @@ impl UniqueChanges {
         let mut all = Self {
             changes: Vec::new(),
             indexes: 0,
+            is_upgrade: turns.iter().any(|(_, write_set)| write_set.keeps_turn),
         };
         for (snapshot, write_set) in turns {
             let location = &snapshot.location;
@@ -104,7 +107,11 @@ fn change_in(
     };
     let new = match write.change {
         Change::Delete => None,
-        _ => unique_key(&index, written)?,
+        // A value from before the index must not block the upgrade. No write can duplicate it.
+        _ => match unique_key(&index, written) {
+            Err(problem) if is_upgrade && problem.kind() == Code::Invalid => None,
+            key => key?,
+        },
     };
     if !is_upgrade && unique_key(&index, stored).is_ok_and(|old| old == new) {
         return Ok(None);
@@ -119,8 +126,8 @@ fn change_in(
 }
 
 /// Returns the intent from `publish` once no other object has, or is getting, one of the new keys.
-/// Without `can_withdraw`, other intents of the owner stay, so the whole run must abort for an
-/// older owner.
+/// Without `can_withdraw`, the owner has other intents or locks, so the whole run must abort if the
+/// probe has to be repeated.
 ///
 /// # Errors
 /// `unique-violation`; `yield`; `deadline`; `unavailable` if a group gives no answer.
@@ -136,7 +143,10 @@ pub(crate) async fn claim_keys(
     let mut contention = Contention::default();
     loop {
         let intent = publish()?;
-        let probes: Vec<_> = (indexes.iter().map(|it| probe(leaders, owner, it))).collect();
+        let probes: Vec<_> = (indexes
+            .iter()
+            .map(|it| probe(leaders, owner, it, unique.is_upgrade)))
+        .collect();
         match try_join_all(probes).await {
             Ok(_) => return Ok(intent),
             Err(problem) if problem.kind() == Code::Yield && can_withdraw => drop(intent),
@@ -155,6 +165,7 @@ async fn probe(
     leaders: &Leaders<'_>,
     owner: &IntentOwner,
     changes: &[&UniqueChange],
+    is_upgrade: bool,
 ) -> Result<(), Problem> {
     let first = changes[0];
     let mut keys: Vec<Bytes> = changes.iter().map(|change| change.key.clone()).collect();
@@ -171,6 +182,8 @@ async fn probe(
     else {
         return Ok(()); // a removed class commits only the turns that have begun
     };
+    // The deployment that builds an index looks for duplicates afterwards.
+    let is_in_use = class.stored_indexes().contains(&first.index);
     let plan = QueryObjects {
         class: first.class.clone(),
         class_id: first.class_id,
@@ -181,6 +194,8 @@ async fn probe(
             owner: owner.id.clone(),
             age: owner.age,
             keys,
+            // Upgrades must not wait for each other, and each of them makes a probe of its own.
+            skips_stale: is_upgrade || !is_in_use,
         })),
         ..QueryObjects::default()
     };
@@ -205,8 +220,7 @@ async fn probe(
             }
             is_decided = false;
         }
-        // The deployment that builds an index looks for duplicates afterwards.
-        is_decided &= part.answer.is_built || !class.stored_indexes().contains(&first.index);
+        is_decided &= part.answer.is_built || !is_in_use;
     }
     if is_decided { Ok(()) } else { Err(conflict()) }
 }

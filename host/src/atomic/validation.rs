@@ -118,7 +118,8 @@ impl Committer<'_> {
 
         if unique.adds_keys() {
             let publish = || conflicts.publish(IntentKind::Claim(owner.clone()), writes_of(turns));
-            let can_withdraw = transaction.is_none();
+            // A transaction keeps other objects locked, whose turns the probe may wait for.
+            let can_withdraw = transaction.is_none() && turns.len() == 1;
             let claim = claim_keys(
                 &leaders,
                 &owner,

@@ -90,6 +90,13 @@ fn check_state_version(
             format!("the write has the state version {named}, and the class only {current}"),
             "deploy the code for this version first".to_owned(),
         ),
+        // Only the upgrade could tell whether the values are duplicates, and it cannot refuse them.
+        (Some(named), _) if named < current && class.settings.indexes.iter().any(|it| it.is_unique) => (
+            format!(
+                "the write has the state version {named}, and a unique index can only check the version {current}"
+            ),
+            "deploy the class without `unique`, write the objects, and deploy it with `unique` again".to_owned(),
+        ),
         (_, Some(kept)) if kept != named.unwrap_or(current) => (
             format!(
                 "the object has the state version {kept}, and the write {}",

@@ -18,6 +18,7 @@ use crate::grid::sessions::{LazySession, RunSession};
 use crate::guest::external_access::RunMode;
 use crate::guest::method_access::MethodAccess;
 use crate::guest::runner::{call_context, reply};
+use crate::problems::is_outcome;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -87,9 +88,13 @@ async fn run_once(
     *session = std::mem::take(&mut run.external.session);
     let needs_turn = run.has_initialized && result.is_ok() && !only_authorizes;
     let mut outcome = if needs_turn {
-        session.leave(run.snapshot.location.partition.id());
+        let partition = run.snapshot.location.partition.id();
         drop(run);
-        Box::pin(run_as_turn(turns, class, object, call)).await
+        let outcome = Box::pin(run_as_turn(turns, class, object, call)).await;
+        if outcome.as_ref().err().is_none_or(is_outcome) {
+            session.leave(partition);
+        }
+        outcome
     } else {
         if result.is_ok() {
             run.snapshot.count_as_load(None);

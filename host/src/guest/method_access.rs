@@ -469,10 +469,10 @@ impl ObjectAccess for MethodAccess {
                 Problem::new(Code::Invalid, detail).hint("make the call a step of the workflow");
             return Box::pin(std::future::ready(Err(problem)));
         }
-        let called = (self.external).call(call, Some(&self.snapshot), callee, until);
+        let outcome = (self.external).call(call, Some(&self.snapshot), callee, until);
         match self.external.mode.scope() {
-            Some(scope) => self.showing_writes(&scope.transaction.id, called),
-            None => called,
+            Some(scope) => self.showing_writes(&scope.transaction.id, outcome),
+            None => outcome,
         }
     }
 

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{OdgmError, Partition, QueryReader, Read, Span};
+use oprc_odgm::{OdgmError, Partition, QueryReader, Read, Span, conflict};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
@@ -16,7 +16,7 @@ use oprc_types::wire::{
     Consistency, QueryCount, QueryMatch, QueryObjects, QueryPage, QueryPurpose,
 };
 use oprc_wasm::call_deadline;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::checks::{class_number, known_class, page_limit};
 use super::unique_probes::await_intents;
@@ -33,6 +33,10 @@ const UPGRADE_RETRY_MS: u64 = 1_000;
 /// class exists, but take only a few log entries after that.
 const INDEX_WAIT: Duration = Duration::from_secs(2);
 const INDEX_PAUSE: Duration = Duration::from_millis(10);
+
+/// How long the probe of a unique index waits for upgrades. An upgrade to the probed value waits for
+/// the prober, which must then withdraw.
+const PROBE_UPGRADE_WAIT: Duration = Duration::from_secs(1);
 
 /// What a query has read from one log.
 struct LogRead<T> {
@@ -61,7 +65,7 @@ impl QueryResult for Page {
             QueryPurpose::Objects | QueryPurpose::IndexState => reader.query(query, limit),
             QueryPurpose::Keys => reader.keys(query, limit),
             QueryPurpose::Probe(probe) => {
-                let holders = reader.holders(&query.index, &probe.keys)?;
+                let holders = reader.holders(&query.index, probe)?;
                 Ok(holders.map(|holders| (holders, false)))
             }
         }
@@ -291,6 +295,12 @@ impl GroupQuery<'_> {
         };
 
         match found {
+            Err(OdgmError::Outdated(objects)) if self.query.probe.is_some() => {
+                let until = call_deadline(self.deadline);
+                let upgraded = timeout(PROBE_UPGRADE_WAIT, upgrade(turns, name, objects, until));
+                upgraded.await.map_err(|_| conflict())??;
+                Ok(None)
+            }
             Err(OdgmError::Outdated(objects)) => {
                 // early enough for the caller to learn the reason
                 let until = call_deadline(self.deadline);

@@ -322,9 +322,9 @@ pub(crate) async fn list_objects(
         // More than the limit, so that the page is not empty after the session's own deletions.
         let stored = limit + own.len();
         let (mut items, mut more) = reader.objects(class, &list.prefix, &list.after, stored)?;
-        let last = items.last().filter(|_| more).map(|last| last.id.clone());
+        let end = items.last().filter(|_| more).map(|item| item.id.clone());
         for (_, write) in &own {
-            let is_in_page = last.as_ref().is_none_or(|last| write.object <= *last);
+            let is_in_page = end.as_ref().is_none_or(|end| write.object <= *end);
             let found = items.binary_search_by(|item| item.id.cmp(&write.object));
             match (found, write.change == Change::Delete) {
                 (Ok(at), true) => drop(items.remove(at)),
@@ -345,7 +345,7 @@ pub(crate) async fn list_objects(
             span: Some(Span::Ids {
                 prefix,
                 after,
-                last,
+                last: end,
             }),
         };
         let stale_ms = None;

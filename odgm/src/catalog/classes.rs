@@ -49,6 +49,7 @@ pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) ->
         refusals.extend(before.canary.as_deref().map(has_canary));
         refusals.extend(keep_grid(before, &deploy.settings).err());
         refusals.extend(compatibility::check_state(before, deploy).err());
+        refusals.extend(check_new_unique(before, deploy, current.is_none()).err());
         lost_state.extend(compatibility::lost_state(before, deploy).into_keys());
     }
     if let Some(class) = current {
@@ -58,6 +59,34 @@ pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) ->
         Some(refusal) => Err(refusal),
         None => deploy_version(state, deploy, lost_state, index),
     }
+}
+
+/// Refuses a new unique index where the deployment cannot rule out duplicates. A removed class has
+/// no indexes to search, and the running code cannot tell the values of a later state version.
+fn check_new_unique(
+    before: &Class,
+    deploy: &DeployRecord,
+    is_removed: bool,
+) -> Result<(), Problem> {
+    let version = deploy.state.as_ref().map_or(0, |state| state.version);
+    let is_migration = version > before.state_version().max(1);
+    let old = &before.settings.indexes;
+    for index in deploy.settings.indexes.iter().filter(|it| it.is_unique) {
+        let reason = if is_removed && !old.contains(index) {
+            "the class is removed"
+        } else if is_migration && !old.iter().any(|it| it.is_unique && it.name == index.name) {
+            "the deployment also raises the state version"
+        } else {
+            continue;
+        };
+        let detail = format!(
+            "the index {} cannot become unique, because {reason}",
+            index.name
+        );
+        return Err(Problem::not_run(Code::Conflict, detail)
+            .hint("deploy the class without `unique` first, and then with it"));
+    }
+    Ok(())
 }
 
 /// Deploys a new version of a class without further checks. A canary ends.

@@ -67,12 +67,12 @@ impl IntentWrite {
             let mut fields = (indexes.items.iter()).flat_map(|it| it.definition.parsed_fields());
             fields.any(|field| field.key() == key)
         };
-        let indexed = write.writes.iter().filter(|write| is_indexed(&write.key));
+        let relevant = write.writes.iter().filter(|write| is_indexed(&write.key));
         let write = PendingWrite {
             class: write.class,
             object: write.object.to_owned(),
             change: write.change,
-            writes: indexed.cloned().collect(),
+            writes: relevant.cloned().collect(),
             cleared: write.cleared.to_vec(),
         };
         Ok(Some(Self {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::mem::take;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use oprc_telemetry::planted_bugs::{PlantedBug, is_planted};
@@ -13,7 +13,7 @@ use oprc_types::id::PartitionId;
 use oprc_types::wire::{ReadSession, SessionMode, TurnAge, Validation};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::intent::{Intent, IntentKind, IntentWrite, PreparedDecoder};
 use super::session::{PENDING, Read, ReadView, Reads, Session, SessionState};
@@ -80,6 +80,8 @@ struct Table {
     /// The object locks that were decoded, by their ids. Those of durable turns have no intent.
     locks: HashMap<u64, Option<Arc<Intent>>>,
     sessions: HashMap<String, Session>,
+    /// Whether a task runs [`sweep`].
+    is_swept: bool,
     /// Only for [`PlantedBug::NoWaitForApplier`].
     withheld: Vec<Footprint>,
 }
@@ -132,7 +134,7 @@ impl ConflictTable {
 
     /// Takes a snapshot for a read, and opens its `session` if that remembers reads.
     pub(crate) fn begin_read(
-        &self,
+        self: &Arc<Self>,
         group: GroupLocks<'_>,
         state: &ReplicaState,
         session: Option<&ReadSession>,
@@ -170,6 +172,9 @@ impl ConflictTable {
                 reserved_until: None,
             };
             table.sessions.insert(request.id.clone(), session);
+            if !std::mem::replace(&mut table.is_swept, true) {
+                tokio::spawn(sweep(Arc::downgrade(self)));
+            }
         }
         match table.sessions.get_mut(&request.id) {
             Some(session) if request.mode() == SessionMode::Snapshot => {
@@ -216,6 +221,17 @@ impl ConflictTable {
             awaited = (is_changed || !pending.is_empty()).then_some(pending);
         }
         let is_log_short = view.since < table.first;
+        // A parallel read can have moved the session to a later snapshot.
+        let current = table
+            .sessions
+            .get(&request.id)
+            .and_then(|it| it.view.as_ref());
+        let is_overtaken = current.is_some_and(|current| {
+            !Arc::ptr_eq(&current.snapshot, &view.snapshot)
+                && (is_log_short
+                    || table.has_changed(&reads, view.since)
+                    || current.serialized.iter().any(|it| touches(&reads, it)))
+        });
         let Some(session) = table.sessions.get_mut(&request.id) else {
             return Ok(None); // its validation fails
         };
@@ -224,7 +240,7 @@ impl ConflictTable {
             session.partitions.extend(partitions);
             session.answered.insert(request.read);
             session.reads.extend(reads);
-            if awaited.is_some() {
+            if awaited.is_some() || is_overtaken {
                 session.worsen(SessionState::Torn);
             } else if is_log_short {
                 session.worsen(SessionState::Overwritten);
@@ -448,12 +464,8 @@ impl ConflictTable {
 }
 
 impl Table {
-    /// Drops the footprints that no session needs, and the sessions whose runs are over.
+    /// Drops the footprints that no session needs.
     fn trim(&mut self) {
-        if !self.sessions.is_empty() {
-            let now = Instant::now();
-            self.sessions.retain(|_, session| now < session.until);
-        }
         if self.log.len() > LOG_MAX {
             let mut sessions = take(&mut self.sessions);
             for session in sessions.values_mut() {
@@ -511,7 +523,10 @@ impl Table {
         validation: Validation,
     ) -> Result<Verdict, OdgmError> {
         // A run that writes nothing goes before the commits that have no place in the order yet.
-        let counts = |intent: &Intent| validation == Validation::Writer || intent.is_serialized();
+        // But a serialized transaction may depend on such a commit, which then has its place too.
+        let counts_all =
+            validation == Validation::Writer || self.intents.values().any(|it| it.is_serialized());
+        let counts = |intent: &Intent| counts_all || intent.is_serialized();
         let intents = self.intents_against(group, &session.reads, id, counts)?;
         let is_younger = |it: &Arc<Intent>| it.owner().is_some_and(|own| own.age > session.age);
         Ok(if intents.is_empty() || is_planted(PlantedBug::NoIntents) {
@@ -571,6 +586,23 @@ impl Table {
             }
         }
         Ok(self.locks.values().flatten().cloned().collect())
+    }
+}
+
+/// Drops the sessions whose runs are over without an end, and with them their snapshots. Returns
+/// when there are no sessions.
+async fn sweep(all: Weak<ConflictTable>) {
+    loop {
+        sleep(SESSION_MARGIN).await;
+        let Some(all) = all.upgrade() else { return };
+        let mut table = all.inner.lock();
+        let now = Instant::now();
+        table.sessions.retain(|_, session| now < session.until);
+        table.trim();
+        table.is_swept = !table.sessions.is_empty();
+        if !table.is_swept {
+            return;
+        }
     }
 }
 

@@ -4,9 +4,10 @@
 use bytes::Bytes;
 use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
+use oprc_types::indexes::IndexField;
 use oprc_types::limits::{INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::scalar::Scalar;
-use oprc_types::wire::{ObjectEntry, QueryMatch, QueryObjects};
+use oprc_types::wire::{ObjectEntry, ProbeKeys, QueryMatch, QueryObjects};
 
 use super::extent::Span;
 use super::keys::{MAIN_SECTION, all_with, has_missing_value, push_field, row_key};
@@ -64,31 +65,35 @@ impl Span {
 }
 
 impl QueryReader {
-    /// Returns the objects that have one of these keys, with the key as their position. An object
-    /// whose key has expired, but is not deleted yet, has an `expires_in_ms` of 0. `None` if a
-    /// partition does not have the whole index.
+    /// Returns the objects that have one of the probed keys, with the key as their position. An
+    /// object whose key has expired, but is not deleted yet, has an `expires_in_ms` of 0. `None` if
+    /// a partition does not have the whole index.
     ///
     /// # Errors
-    /// The database cannot be read.
+    /// [`OdgmError::Outdated`] if objects may have a key after their upgrade. The database cannot
+    /// be read.
     pub fn holders(
         &self,
         index: &Index,
-        keys: &[Bytes],
+        probe: &ProbeKeys,
     ) -> Result<Option<Vec<QueryMatch>>, OdgmError> {
         let mut holders = Vec::new();
         for partition in &self.partitions {
             let Some(stored) = partition.built_index(self.class, index)? else {
                 return Ok(None);
             };
+            if !probe.skips_stale {
+                partition.check_none_stale(self.class, index)?;
+            }
             let reader = &partition.reader;
             let prefix = reader.space().index_rows_prefix(self.class, stored.number);
-            for key in keys {
+            for key in &probe.keys {
                 let all = all_with([&prefix, &[MAIN_SECTION][..], key].concat());
                 let mut rows = reader.scan_source().range(all);
                 while let Some((_, value)) = rows.next_record()? {
                     let (id, _) = parse_row(value)?;
                     let object = QueriedObject::read(reader, &partition.own, self.class, id)?;
-                    let fields = index.parsed_fields().map(|field| field.key());
+                    let fields = index.parsed_fields().map(IndexField::key);
                     let left_ms = self.time_left_ms(&object, fields)?;
                     holders.push(QueryMatch {
                         object: ObjectEntry {

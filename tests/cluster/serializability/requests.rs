@@ -81,8 +81,9 @@ pub(super) fn outcome(route: Route, steps: &[Step], reply: &Reply) -> Option<Out
             .map(|_| Outcome::Aborted);
     }
     Some(match (route, steps[0], reply.status) {
-        (Route::Rest, Step::Put(..) | Step::Delete(_), 200..300) => Outcome::Written,
-        (Route::Rest, Step::Delete(_), 404) => Outcome::Written,
+        (Route::Rest, Step::Put(..), 200..300) | (Route::Rest, Step::Delete(_), 200..300 | 404) => {
+            Outcome::Written
+        }
         (Route::Rest, _, 200) => Outcome::Committed(vec![query_result(&reply.json())]),
         (_, _, 200) => Outcome::Committed(strings(&reply.json())),
         _ => failure(reply),

@@ -139,6 +139,31 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
     assert_eq!(idle.version().await, version);
 
     large_object_is_upgraded_by_a_read(&class).await;
+    unique_index_holds_through_an_upgrade(&server, components).await;
+}
+
+async fn unique_index_holds_through_an_upgrade(server: &Server, components: &Components) {
+    let unique = |field: &str| {
+        format!(
+            "{READONLY}\n[[class.index]]\nname = \"by-sum\"\nfields = [\"{field}\"]\nunique = true"
+        )
+    };
+    let (old, new) = (&components.order_1, &components.order_2);
+    let class = Class::deploy(server, "Order", old.clone(), READONLY).await;
+    let [first, second] = ["first", "second"].map(|id| class.object(id));
+    first.invoke("add", json!([900])).await.expect(204);
+
+    let at_once = class.redeploy(new.clone(), &unique("amount")).await;
+    let refused = at_once.problem(Code::Conflict).to_string();
+    assert!(refused.contains("raises the state version"), "{refused}");
+    class.redeploy(old.clone(), &unique("total")).await.ok();
+    class.redeploy(new.clone(), &unique("amount")).await.ok();
+
+    let outdated = json!({ "$state-version": 1, "total": 900, "count": "1" });
+    second.put(&outdated).send().await.problem(Code::Conflict);
+    let duplicate = second.put(&upgraded(900, 1)).send().await;
+    duplicate.problem(Code::UniqueViolation);
+    second.put(&upgraded(901, 1)).send().await.expect(201);
 }
 
 /// The trial of the hook changes no object, and only `force` deploys in spite of its failure.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 in_one_and_three_groups!(
     duplicates_fail_the_deployment_and_are_listed,
+    removed_class_cannot_come_back_with_a_new_constraint,
     rollback_ends_the_constraint_and_roll_forward_checks_it,
     duplicate_during_the_build_is_refused_or_found,
     duplicate_of_an_older_turn_is_refused_or_found,
@@ -32,6 +33,18 @@ fn assert_one_is_refused(deployment: &Reply, duplicate: &Reply) {
     };
     refused.problem(Code::UniqueViolation);
     accepted.clone().ok();
+}
+
+async fn removed_class_cannot_come_back_with_a_new_constraint(server: Server) {
+    let gate = Gate::new().await;
+    let class = deploy(&server, &gate, "").await;
+    for user in spread::<2>(&class).await {
+        put(&user, "email", "al").await.expect(201);
+    }
+    class.http.delete(class.path()).send().await.ok();
+
+    let refused = add_constraint(&class, &gate).await.problem(Code::Conflict);
+    assert!(refused.to_string().contains("is removed"), "{refused}");
 }
 
 async fn duplicates_fail_the_deployment_and_are_listed(server: Server) {

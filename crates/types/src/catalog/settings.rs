@@ -277,6 +277,10 @@ pub struct Index {
     /// `Feature::WordSearch`.
     #[prost(string, repeated, tag = "5")]
     pub words: Vec<String>,
+    /// No two objects may have the same values in it, unless a value is missing.
+    /// `Feature::UniqueIndexes`.
+    #[prost(bool, tag = "6")]
+    pub is_unique: bool,
 }
 
 /// Calls a method or function of the class at the times of a cron expression.

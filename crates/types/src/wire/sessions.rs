@@ -123,4 +123,8 @@ pub struct ProbeKeys {
     /// The keys.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub keys: Vec<Bytes>,
+    /// Objects that have no rows until their state is upgraded are left out. Otherwise the leader
+    /// upgrades them first.
+    #[prost(bool, tag = "4")]
+    pub skips_stale: bool,
 }

@@ -139,5 +139,5 @@ fn has_duplicates(class: &Class, index: &Index, groups: &[Group]) -> Problem {
         listed.join("; ")
     );
     Problem::not_run(Code::UniqueViolation, detail)
-        .hint("change or delete all but one object of each list, and repeat the command")
+        .hint("change or delete all but one object of each list, and repeat the command; null is exempt, but an empty string is a value")
 }

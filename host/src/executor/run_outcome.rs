@@ -97,7 +97,9 @@ impl CompletedRun {
         if let Some(effects) = &effects {
             let is_for_other_team = is_from_other_team(call.invoke) || state.is_replay();
             problem = with_effects(problem, effects, is_for_other_team);
-            problem.set_execution(Execution::Unspecified);
+        }
+        if effects.is_some() || problem.kind() == Code::UniqueViolation {
+            problem.set_execution(Execution::Unspecified); // the method has run
         }
         let builder = WriteSetBuilder::new(class, snapshot, call.source);
         let write_set = self.write_set.insert(builder.of_failure(call, &problem));

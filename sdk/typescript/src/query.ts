@@ -391,6 +391,7 @@ function orderOf(order: unknown): string[] {
 /** The build does not check types, and a misspelt `where` must not find all objects. */
 function refuseOptions(others: object): void {
   const [name] = Object.keys(others);
+  if (name === "offset") refuse("it has no option offset; pass the cursor in `next` as `after`");
   if (name) refuse(`it has no option ${name}; conditions belong in { where: { ... } }`);
 }
 

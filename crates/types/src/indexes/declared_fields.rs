@@ -131,6 +131,8 @@ impl DeclaredState {
             Ok(())
         } else if is_list && !is_has {
             Err(condition.compares_list(field))
+        } else if condition.operator() == ConditionOperator::Prefix {
+            Err(mismatch("has no prefixes").hint("use a range"))
         } else {
             Err(mismatch(&format!("never has the {noun} {value}"))
                 .hint("pass a value of the declared type: 5 is a number, and \"5\" is a string"))
@@ -208,8 +210,11 @@ impl DeclaredState {
             .map(|(name, _)| name)
             .take(SHOWN_FIELDS_MAX)
             .collect();
-        Err(invalid(format!("the class declares no field {key:?}"))
-            .hint(format!("use one of {}", names.join(", "))))
+        let mut hint = format!("use one of {}", names.join(", "));
+        if key == "id" {
+            hint.push_str("; the id of an object is no field, so store a copy to query by it");
+        }
+        Err(invalid(format!("the class declares no field {key:?}")).hint(hint))
     }
 }
 

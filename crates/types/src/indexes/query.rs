@@ -219,6 +219,7 @@ pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem
     }
     let is_time = matches!(Scalar::of_field(value.as_bytes(), ""), Scalar::Text(text) if IndexTime::parse_or_utc(&text).is_some());
     if !is_time && value != "null" {
+        let value = value.trim_matches('"');
         return Err(
             impossible(format!("{field} has times, and {value:?} is not a time"))
                 .hint("write 2026-12-24 or 2026-12-24T18:00:00+01:00; in a URL, + is %2B"),

@@ -51,6 +51,9 @@ impl QueryRequest {
             )));
         }
 
+        if json.trim_ascii().is_empty() {
+            return Err(invalid("the query is empty".to_owned()).hint("`{}` finds all objects"));
+        }
         let mut query = ObjectQuery::default();
         let mut limit = None;
         let (mut is_count, mut may_scan, mut is_unchecked) = (false, false, false);
@@ -172,8 +175,10 @@ fn conditions(fields: &RawValue) -> Result<Vec<Condition>, Problem> {
 
 fn operator_error(subject: &str, fault: &str) -> Problem {
     let names = OPERATORS.map(|(name, _)| name).join(", ");
-    invalid(format!("{subject} has {fault}; the operators are {names}"))
-        .hint("to compare a member of a record, name it as in \"address#/city\"")
+    invalid(format!("{subject} has {fault}; the operators are {names}")).hint(
+        "an object must meet all conditions, so alternatives need one query each; name a \
+             member of a record as in \"address#/city\"",
+    )
 }
 
 /// Joins the elements of `order` to an [`ObjectQuery::order`].
@@ -284,7 +289,7 @@ mod tests {
         let long = format!(r#"{{"where": {{"a": "{}"}}}}"#, "x".repeat(300));
         let huge = format!("{{{}}}", " ".repeat(QueryRequest::JSON_BYTES_MAX));
         for (json, expected) in [
-            ("", "the query is malformed"),
+            ("", "the query is empty"),
             ("{} {}", "the query is malformed"),
             ("[]", "must be a JSON object"),
             (r#"{"limt": null}"#, "unknown member \"limt\""),

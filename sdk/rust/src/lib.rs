@@ -58,6 +58,7 @@ mod calls;
 mod class;
 mod config;
 pub mod context;
+mod duration;
 mod event;
 #[cfg(target_family = "wasm")]
 mod exports;

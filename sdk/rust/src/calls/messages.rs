@@ -7,6 +7,7 @@ use super::outcome::Reply;
 use super::target::{StartsWorkflows, Target};
 use crate::bindings::odgm::messages::{self as wit, Options};
 use crate::bindings::odgm::types::ObjectRef;
+use crate::duration::milliseconds;
 use crate::failure::abort;
 use crate::host::{context, messages};
 use crate::turn;
@@ -46,10 +47,6 @@ impl From<Due> for wit::Due {
             }
         }
     }
-}
-
-pub(crate) fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The target of messages. `D` is when they are due, or the [`Reply`] that they ask for.

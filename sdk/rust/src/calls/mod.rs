@@ -16,7 +16,6 @@ pub(crate) use self::answer::decode;
 pub use self::answer::{Answer, CallError, Classify, NotResult, Probe, encode};
 pub(crate) use self::arguments::is_optional;
 pub use self::arguments::{Arguments, Payload};
-pub(crate) use self::messages::milliseconds;
 pub use self::messages::{Due, Message, Timer, cancel_timer};
 pub use self::outcome::{Failure, Outcome, Reply, reply};
 pub use self::remote::{Checked, Remote};

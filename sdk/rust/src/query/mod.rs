@@ -10,10 +10,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::wire::{Count, Item, Objects, Request};
-use crate::calls::{Callee, milliseconds};
+use crate::calls::Callee;
+use crate::duration::milliseconds;
 use crate::failure::abort;
 use crate::host::context;
-use crate::state::{FieldMap, new_members, own_writes, storage};
+use crate::state::{FieldMap, expiry, new_members, own_writes, storage};
 use crate::value::{Value, to_json};
 use crate::{access, registry, turn};
 
@@ -204,7 +205,7 @@ impl<C: Callee, T: Value> Field<C, T> {
     /// that method assigns any other value. A method that changes a struct or a collection in place
     /// fails unless it calls this function or [`Self::keep_expiry`].
     pub fn expire(&self, after: Option<Duration>) {
-        storage::expire(self.own_key(), after.map(milliseconds));
+        expiry::expire(self.own_key(), after.map(milliseconds));
     }
 
     /// Keeps the expiry of this object's field, whatever value the method leaves in the field. A

@@ -10,13 +10,22 @@
 //!
 //! The last row holds for the fields in [`State::EXPIRING`]. Other fields count as changed.
 
-use super::State;
+use super::class_struct::State;
+use super::own_writes;
 use super::replacement::{is_compound, is_number};
 use super::storage::{self, Baseline};
 use super::stored::Stored;
 use crate::failure::abort;
 use crate::host::fields;
 use crate::turn;
+
+/// Deletes a field after this number of milliseconds, or never.
+pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
+    fields::expire(key, after_ms);
+    own_writes::note_expiry(key, after_ms);
+    turn::note_expiry(key);
+    turn::note_write();
+}
 
 /// Precedes [`Stored::save`]. Ends the expiry of an assigned field, and ends the call if it is
 /// unknown whether the expiry should stay.

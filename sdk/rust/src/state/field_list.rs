@@ -5,8 +5,8 @@ use std::{fmt, iter, mem};
 
 use schemars::{Schema, SchemaGenerator};
 
+use super::changes::Changes;
 use super::field_map::{CHECKED_ENTRIES, FieldMap};
-use super::own_writes::Changes;
 use super::storage::Baseline;
 use super::stored::{SecondDefault, Stored};
 use crate::value::Value;

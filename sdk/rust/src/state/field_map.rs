@@ -8,11 +8,12 @@ use std::{fmt, mem};
 use elsa::FrozenBTreeMap;
 use schemars::{Schema, SchemaGenerator};
 
-use super::own_writes::Changes;
+use super::changes::Changes;
+use super::expiry;
 use super::storage::{self, Baseline, PAGE, successor};
 use super::stored::{SecondDefault, Stored};
 use crate::bindings::odgm::fields::Field;
-use crate::calls::milliseconds;
+use crate::duration::milliseconds;
 use crate::host::fields;
 use crate::value::Value;
 
@@ -249,7 +250,7 @@ impl<T: Value> FieldMap<T> {
             }
         }
         for (key, after_ms) in &self.expirations {
-            storage::expire(&format!("{name}/{key}"), *after_ms);
+            expiry::expire(&format!("{name}/{key}"), *after_ms);
         }
     }
 }

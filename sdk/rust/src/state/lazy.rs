@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut};
 
 use schemars::{Schema, SchemaGenerator};
 
-use super::own_writes::Changes;
+use super::changes::Changes;
 use super::storage::{self, Baseline};
 use super::stored::{SecondDefault, Stored, keep_if_computed};
 use crate::json;

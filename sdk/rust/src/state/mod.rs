@@ -4,7 +4,9 @@
 //! that have changed are stored. Once it has written anything, the initial values of the missing
 //! fields are stored too, so that a query sees what a method sees.
 
-mod expiry;
+mod changes;
+mod class_struct;
+pub(crate) mod expiry;
 mod field_list;
 mod field_map;
 mod lazy;
@@ -17,6 +19,7 @@ mod upgrade;
 
 use std::convert::Infallible;
 
+pub use self::class_struct::State;
 pub use self::field_list::FieldList;
 pub use self::field_map::{Entry, FieldMap};
 pub use self::lazy::Lazy;
@@ -29,34 +32,6 @@ use crate::access;
 use crate::failure::abort;
 use crate::host::{context, fields};
 use crate::turn::{self, Deletion};
-
-/// The struct of a class. `#[oprc::class]` implements it.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not the struct of a class",
-    note = "add `#[oprc::class]` to the struct"
-)]
-pub trait State: Sized + 'static {
-    /// Its doc comment.
-    const DOC: &'static str;
-
-    /// The fields whose expiry the code of the crate sets or keeps.
-    const EXPIRING: &'static [&'static str];
-
-    /// The fields that its `Default` sets to a literal.
-    const LITERALS: &'static [&'static str];
-
-    /// The fields for which its `Default` runs other code than a plain `new()` or `default()`.
-    const COMPUTED: &'static [&'static str];
-
-    /// The state of an object that does not exist.
-    fn initial() -> Self;
-
-    /// Its fields with their names.
-    fn fields(&mut self) -> Vec<(&'static str, &mut dyn Stored)>;
-
-    /// Like [`Self::fields`], to read them.
-    fn shared_fields(&self) -> Vec<(&'static str, &dyn Stored)>;
-}
 
 /// Deletes this object with all its fields, and ends its connections and subscriptions.
 ///

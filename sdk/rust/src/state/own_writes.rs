@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::{mem, ptr};
 
-use super::State;
+use super::changes::{Changes, name_of};
+use super::class_struct::State;
 use super::storage::Baseline;
 use crate::failure::abort;
 use crate::host::fields;
@@ -25,15 +26,6 @@ use crate::turn;
 thread_local! {
     /// None unless the code of a writing method or of a workflow's step is running.
     static RUN: RefCell<Option<Run>> = const { RefCell::new(None) };
-}
-
-/// The differences between the struct and the stored fields.
-#[derive(Default)]
-pub struct Changes {
-    /// The JSON of each changed field by its key; none for a deleted field.
-    pub(super) values: BTreeMap<String, Option<String>>,
-    /// The fields whose new value cannot be stored, and the maps and lists that were replaced.
-    pub(super) unavailable: BTreeSet<String>,
 }
 
 struct Run {
@@ -57,30 +49,6 @@ pub(super) struct Tracker(Option<Run>);
 pub struct Loan<'s> {
     is_outermost: bool,
     state: PhantomData<&'s ()>,
-}
-
-impl Changes {
-    /// Adds a changed value.
-    pub(super) fn set(&mut self, key: &str, json: Option<String>) {
-        if json.is_some() {
-            self.values.insert(key.to_owned(), json);
-        } else {
-            self.unavailable.insert(key.to_owned());
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.unavailable.is_empty()
-    }
-
-    fn lacks(&self, key: &str) -> bool {
-        self.unavailable.contains(key) || self.unavailable.contains(name_of(key))
-    }
-}
-
-/// The field of the struct that a key belongs to.
-fn name_of(key: &str) -> &str {
-    key.split_once('/').map_or(key, |(name, _)| name)
 }
 
 impl Run {

@@ -5,8 +5,8 @@ use std::any::type_name;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::changes::Changes;
 use super::new_members;
-use super::own_writes::{self, Changes};
 use super::replacement::{self, can_be_change_of, is_compound};
 use crate::bindings::odgm::fields::Field;
 use crate::failure::abort;
@@ -154,14 +154,6 @@ pub(crate) fn clear_collection(name: &str) {
     if fields::clear_collection(name) {
         turn::note_write();
     }
-}
-
-/// Deletes a field after this number of milliseconds, or never.
-pub(crate) fn expire(key: &str, after_ms: Option<u64>) {
-    fields::expire(key, after_ms);
-    own_writes::note_expiry(key, after_ms);
-    turn::note_expiry(key);
-    turn::note_write();
 }
 
 /// Lets the value that the method leaves in a field have the field's present expiry.

@@ -2,7 +2,7 @@
 
 use schemars::{Schema, SchemaGenerator};
 
-use super::own_writes::Changes;
+use super::changes::Changes;
 use super::storage::{self, Baseline};
 use crate::host::fields;
 use crate::json;

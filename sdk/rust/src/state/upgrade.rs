@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use super::expiry;
 use super::storage::{self, successor};
 use super::stored::Stored;
-use crate::calls::milliseconds;
+use crate::duration::milliseconds;
 use crate::failure::abort;
 use crate::host::fields;
 use crate::value::{Value, to_json};
@@ -69,7 +70,7 @@ impl StoredState {
 
     /// Deletes the field with this key after a delay, or never.
     pub fn expire(&mut self, key: &str, after: Option<Duration>) {
-        storage::expire(key, after.map(milliseconds));
+        expiry::expire(key, after.map(milliseconds));
     }
 
     /// Gives a field, map or list another name. Each value keeps its expiry.

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 
 use super::client::TestClient;
 use super::wire::{open, read_response};
-use crate::calls::{Callee, milliseconds};
+use crate::calls::Callee;
+use crate::duration::milliseconds;
 use crate::user::User;
 
 /// A server with the classes of one or more projects. Its data is in memory, and tests move its

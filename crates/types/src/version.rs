@@ -121,6 +121,8 @@ pub enum Feature {
     BackupTimes,
     /// The catalog records the names of purged classes.
     PurgedNames,
+    /// Each host keeps the rights of a team's class when a key for all classes deploys the class.
+    KeptTeams,
     /// The catalog records whether the last change of a class was a rollback.
     LastRollback,
     /// Copies of objects: a write can skip the triggers, and a listing of fields counts the timers.
@@ -158,6 +160,7 @@ impl Feature {
             | Self::StoredValueChecks
             | Self::BackupTimes
             | Self::PurgedNames
+            | Self::KeptTeams
             | Self::LastRollback
             | Self::ObjectCopies
             | Self::MessageTrial

@@ -62,5 +62,5 @@ pub use runtime::{
 };
 pub use serve::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 
-pub use crate::http::GeneratedUuids;
+pub use crate::journal::GeneratedUuids;
 pub use crate::value::{CallOutput, NOTHING_WRITTEN};

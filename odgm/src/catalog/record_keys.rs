@@ -13,6 +13,7 @@ const CLASS: u8 = 4;
 const VERSION: u8 = 5;
 const FOUNDING: u8 = 6;
 const API_KEY: u8 = 7;
+/// `Feature::PurgedNames`.
 const PURGED_NAME: u8 = 8;
 
 /// Names one record. A class sorts before its versions, so that it is loaded first.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::mem::take;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -50,7 +50,16 @@ impl Drop for IntentGuard {
     fn drop(&mut self) {
         let removed = self.table.inner.lock().intents.remove(&self.number);
         drop(removed);
-        self.table.changed.notify_waiters();
+        self.table.notify();
+    }
+}
+
+/// Counts a caller of [`ConflictTable::wait_until`] until it is dropped.
+struct Waiter<'t>(&'t AtomicUsize);
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -60,6 +69,8 @@ pub(crate) struct ConflictTable {
     inner: Mutex<Table>,
     /// Notified when an intent or a reservation may have ended.
     changed: Notify,
+    /// The callers that wait for `changed`. Without any, a commit need not take its lock.
+    waiters: AtomicUsize,
     /// Whether a session may have a reservation. Without one, a writer needs no check.
     has_reservations: AtomicBool,
     /// Grows before and after each entry that changes the definitions of indexes.
@@ -113,7 +124,7 @@ impl ConflictTable {
         table.stored = table.first + table.log.len() as u64;
         table.trim();
         drop(table);
-        self.changed.notify_waiters();
+        self.notify();
     }
 
     /// Forgets all sessions, because the group may get other partitions or another state.
@@ -312,6 +323,12 @@ impl ConflictTable {
     fn close(&self, table: &mut Table, id: &str) {
         let closed = table.sessions.remove(id);
         if closed.is_some_and(|session| session.reserved_until.is_some()) {
+            self.notify();
+        }
+    }
+
+    fn notify(&self) {
+        if self.waiters.load(Ordering::SeqCst) > 0 {
             self.changed.notify_waiters();
         }
     }
@@ -333,6 +350,8 @@ impl ConflictTable {
         &self,
         is_done: impl Fn() -> Result<bool, E>,
     ) -> Result<(), E> {
+        self.waiters.fetch_add(1, Ordering::SeqCst);
+        let _waiter = Waiter(&self.waiters);
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable(); // before the check, so that no change after it is missed

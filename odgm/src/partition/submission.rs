@@ -234,11 +234,12 @@ impl Partition {
             let placed = || partitions().zip(commits.iter().map(|(_, commit)| commit));
             let writes = placed().map(|(partition, commit)| (partition, ObjectWrite::of(commit)));
             let writes = intent_writes(writes)?;
-            let states = self.log.group.partitions();
+            let has_session = check.as_ref().is_some_and(|check| check.session.is_some());
+            let states = has_session.then(|| self.log.group.partitions());
             let session = check.as_ref().and_then(|check| {
                 let (id, reads) = check.session.as_ref()?;
                 let locks = GroupLocks {
-                    states: &states,
+                    states: states.as_deref()?,
                     decode: check.decode,
                 };
                 Some((locks, (id.as_str(), reads.as_slice()), commits[0].1.term))

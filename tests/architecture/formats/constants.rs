@@ -21,6 +21,8 @@ const GROUPS: &[Group] = &[
     ("message-key", "odgm/src/messaging/keys.rs", &["Kind"]),
     ("catalog-key", "odgm/src/catalog/record_keys.rs", &["u8"]),
     ("index-key", "odgm/src/index/", &["u8"]),
+    ("index-key", "crates/types/src/indexes/", &["u8"]),
+    ("grid", "crates/types/src/ordered_text.rs", &["u8"]),
     ("log-key", "odgm/src/storage/log_keys.rs", &["u64"]),
     ("entry", "odgm/src/raft/log/log_codec.rs", &["u8"]),
     (

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::turn_age::TurnAge;
 use super::{ConnectionCall, Consistency};
 use crate::access::Admission;
 use crate::error::Problem;
@@ -178,17 +179,6 @@ impl Invoke {
             _ => None,
         }
     }
-}
-
-/// When a turn began. An earlier one is older.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub struct TurnAge {
-    /// By the clock of its host, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub begun_ms: u64,
-    /// Distinguishes turns that began at the same time.
-    #[prost(fixed64, tag = "2")]
-    pub number: u64,
 }
 
 /// Waits until an object is free for a turn that had to abort there. The turn has no lock

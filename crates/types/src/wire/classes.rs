@@ -62,8 +62,8 @@ pub struct Deploy {
     #[prost(bool, tag = "12")]
     pub fail_messages: bool,
     /// If the deploying key can deploy all classes, give the classes the rights of that key.
-    /// Otherwise a class of a team keeps its rights. Needs no `Feature`: a host that does not know
-    /// the field always gives the classes the rights of the key.
+    /// Otherwise a class of a team keeps its rights. A host without `Feature::KeptTeams` always
+    /// gives the classes the rights of the key.
     #[prost(bool, tag = "13")]
     pub unconfine: bool,
 }

@@ -35,6 +35,7 @@ mod statistics;
 mod task_groups;
 mod trace;
 mod transactions;
+mod turn_age;
 mod turn_effects;
 mod verification;
 mod work;
@@ -49,7 +50,7 @@ pub use backup::{
 };
 pub use calls::{
     AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,
-    Purpose, TaskOwner, TurnAge, WaitingCaller,
+    Purpose, TaskOwner, WaitingCaller,
 };
 pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};
@@ -118,6 +119,7 @@ pub use transactions::{
     PrepareBranch, ReadDecision, Transaction, TransactionDecision, TransactionRequest,
     TransactionResult, TransactionStep, TransactionStepResult,
 };
+pub use turn_age::TurnAge;
 pub use turn_effects::{EffectState, TurnEffect, TurnEffects};
 pub use verification::{
     BeginVerification, BegunVerifications, ChecksumRead, QuarantinedReplica, ReadChecksum,

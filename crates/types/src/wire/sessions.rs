@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::TurnAge;
+use super::turn_age::TurnAge;
 use crate::catalog::Index;
 use crate::id::{ClassId, PartitionId};
 

@@ -5,8 +5,9 @@
 //! objects that the method has called are one *branch*, which its leader keeps locked. Branches are
 //! prepared, the coordinator commits, and the branches follow (two-phase commit).
 
-use super::calls::{Invoke, Invoked, TurnAge};
+use super::calls::{Invoke, Invoked};
 use super::empty::Empty;
+use super::turn_age::TurnAge;
 use crate::error::Problem;
 use crate::id::{ClassId, PartitionId};
 

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
-use crate::http::GeneratedUuids;
+use crate::journal::GeneratedUuids;
 use crate::journal::{Answer, ClockReadings, ClockUse, EffectList, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other

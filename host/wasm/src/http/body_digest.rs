@@ -6,52 +6,15 @@
 //! take different paths, and would then use one nonce or id for different things.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
-use std::sync::{Arc, LazyLock};
 
 use hyper::header::{CONTENT_TYPE, HeaderMap};
-use parking_lot::Mutex;
 use regex::bytes::Regex;
 use sha2::{Digest as _, Sha256};
-use uuid::{Builder, Uuid};
 
-use crate::journal::ClockReadings;
+use crate::journal::{ClockReadings, GeneratedUuids};
 
-/// The UUIDs that are remembered of one run.
-const GENERATED_UUIDS_MAX: usize = 10_000;
 /// The longest boundary that RFC 2046 allows.
 const BOUNDARY_BYTES_MAX: usize = 70;
-
-/// A UUID of version 4, with or without hyphens.
-#[allow(clippy::expect_used, reason = "the pattern is a constant")]
-static UUID: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("(?i-u)[0-9a-f]{8}-?[0-9a-f]{4}-?4[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}")
-        .expect("the pattern is valid")
-});
-
-/// The UUIDs of version 4 that a run can have made of its random bytes. Clones share them.
-#[derive(Clone, Default)]
-pub struct GeneratedUuids(Arc<Mutex<HashSet<Uuid>>>);
-
-impl GeneratedUuids {
-    /// Notes that the guest has asked for exactly as many random bytes as a UUID has.
-    pub(crate) fn add(&self, random: [u8; 16]) {
-        let mut uuids = self.0.lock();
-        if uuids.len() < GENERATED_UUIDS_MAX {
-            uuids.insert(Builder::from_random_bytes(random).into_uuid());
-        }
-    }
-
-    /// Whether `text` contains one of the UUIDs.
-    pub fn occur_in(&self, text: &[u8]) -> bool {
-        let is_empty = self.0.lock().is_empty();
-        !is_empty && (UUID.find_iter(text)).any(|uuid| self.contains(uuid.as_bytes()))
-    }
-
-    fn contains(&self, text: &[u8]) -> bool {
-        Uuid::try_parse_ascii(text).is_ok_and(|uuid| self.0.lock().contains(&uuid))
-    }
-}
 
 /// Returns what begins each delimiter line, if the body is a multipart one.
 pub(super) fn multipart_delimiter(headers: &HeaderMap) -> Option<String> {
@@ -88,11 +51,9 @@ pub(super) fn body_digest(
     };
     let mut add_part = |part: &[u8]| {
         let mut start = 0;
-        for uuid in UUID.find_iter(part) {
-            if uuids.contains(uuid.as_bytes()) {
-                add_piece(&part[start..uuid.start()]);
-                start = uuid.end();
-            }
+        for uuid in uuids.find_in(part) {
+            add_piece(&part[start..uuid.start]);
+            start = uuid.end;
         }
         add_piece(&part[start..]);
     };
@@ -108,6 +69,8 @@ pub(super) fn body_digest(
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use uuid::Builder;
+
     use super::*;
 
     #[test]

@@ -20,7 +20,6 @@ mod request_keys;
 mod response_tests;
 mod turn_state;
 
-pub use body_digest::GeneratedUuids;
 pub(crate) use client::HttpClient;
 pub(crate) use open_requests::OpenRequest;
 pub(crate) use outgoing_handler::{OutgoingRequests, headers_bytes};

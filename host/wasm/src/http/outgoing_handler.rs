@@ -28,7 +28,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
-use super::body_digest::GeneratedUuids;
 use super::client::{HttpClient, PreparedRequest};
 use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
 use super::open_requests::OpenRequests;
@@ -38,6 +37,7 @@ use crate::call::{
     CallContext, EffectPermission, KeyBasis, ObjectAccess, OutgoingContext, RequestEffect,
 };
 use crate::error::busy;
+use crate::journal::GeneratedUuids;
 use crate::journal::{ClockReadings, EffectList, Journal, NextRequest, PendingEffect};
 
 /// The header that identifies a repeated request.

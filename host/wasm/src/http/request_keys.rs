@@ -25,10 +25,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::body_digest::{GeneratedUuids, body_digest, multipart_delimiter, without_readings};
+use super::body_digest::{body_digest, multipart_delimiter, without_readings};
 use super::exchange::REQUEST_TOO_LARGE;
 use crate::call::CallContext;
 use crate::error::{busy, internal};
+use crate::journal::GeneratedUuids;
 use crate::journal::{ClockReadings, hash_parts};
 use crate::limits::{ClassPool, Reservation};
 

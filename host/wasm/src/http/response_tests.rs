@@ -24,9 +24,10 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
+use super::HttpClient;
 use super::outgoing_handler::OutgoingRequests;
-use super::{GeneratedUuids, HttpClient};
 use crate::call::{CallContext, CallOutcome, Callee, ObjectAccess, OutgoingContext};
+use crate::journal::GeneratedUuids;
 use crate::journal::Journal;
 use crate::tests::{MapObject, call};
 

@@ -23,9 +23,8 @@ use super::refusal::network_misuse;
 use super::stdio::{GuestOutput, guest_logger};
 use super::upgrade_reads::UpgradeReads;
 use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver};
-use crate::http::{
-    AsyncRequests, GeneratedUuids, HttpClient, HttpState, OpenRequest, OutgoingRequests,
-};
+use crate::http::{AsyncRequests, HttpClient, HttpState, OpenRequest, OutgoingRequests};
+use crate::journal::GeneratedUuids;
 use crate::journal::{
     EventOrder, MonotonicClock, RANDOM_BYTES_MAX, UnrecordedClock, WallClock, WorkflowEnvironment,
     seed_random_numbers,

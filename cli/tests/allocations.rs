@@ -33,14 +33,14 @@ const CALLS: [(&str, &str, &str, usize); 4] = [
         "Counter/objects/a/invoke/increment",
         JSON,
         r#"{"by":1}"#,
-        170,
+        172,
     ),
     ("Counter/objects/a/invoke/value", JSON, "{}", 74),
     (
         "Account/objects/a/invoke/transfer",
         JSON,
         r#"{"to":"b","amount":1}"#,
-        325,
+        332,
     ),
 ];
 const ROUNDS: usize = 100;

@@ -191,10 +191,7 @@ async fn query_of_an_index_that_is_being_built_is_rejected() {
         "unavailable",
     )
     .await;
-    assert_eq!(
-        error["detail"],
-        "the index by-due of the class is being built"
-    );
+    assert_eq!(error["detail"], "the index by-due of Order is being built");
     let count = problem(
         server.get("/classes/Order/object-count?where=due>1"),
         503,

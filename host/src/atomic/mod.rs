@@ -18,8 +18,8 @@
 //! If that has no record and does not run the method any longer, the transaction has rolled back
 //! (presumed abort, Mohan and Lindsay 1983).
 //!
-//! Queries take no locks. They see the transaction's [`own_writes`], and [`validation`] checks before
-//! the commit that their results still hold.
+//! Queries take no locks. They see the transaction's [`own_writes`], and [`validation`] checks
+//! before the commit that their results still hold.
 
 pub(crate) mod branch;
 mod coordinator;

@@ -225,7 +225,8 @@ async fn probe(
     if is_decided { Ok(()) } else { Err(conflict()) }
 }
 
-/// Names neither the value nor the other object, because the caller may not be allowed to know them.
+/// Names neither the value nor the other object, because the caller may not be allowed to know
+/// them.
 fn violation(change: &UniqueChange) -> Problem {
     let UniqueChange { class, index, .. } = change;
     let fields: Vec<_> = index.parsed_fields().map(|field| field.path).collect();

@@ -97,8 +97,8 @@ impl TurnExecutor {
     }
 
     /// Takes the write set of an atomic method, and commits it with everything that the method
-    /// called. If that is too much, or a unique index refuses it, returns `None` and makes `run` a failed one, like that of a
-    /// method that writes too much to its own object.
+    /// called. If that is too much, or a unique index refuses it, returns `None` and makes `run` a
+    /// failed one, like that of a method that writes too much to its own object.
     async fn commit_atomic(
         &self,
         request: &TurnRequest<'_>,

@@ -8,8 +8,8 @@
 //!
 //! An attempt that cannot take effect is retried there and nowhere else: an earlier commit of the
 //! same call was in flight, the turn had to abort for an older one, its commit was rejected, or
-//! another run has changed what it has read. [`super::turn_commit`] has the step from the run to the
-//! reply.
+//! another run has changed what it has read. [`super::turn_commit`] has the step from the run to
+//! the reply.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;

@@ -212,7 +212,8 @@ impl ObjectClient {
             .all(|node| node == self.odgm.node_id() || self.is_alive(node) || !is_needed(node))
     }
 
-    /// The committed value of a field, or the value that `session` has written. `None` if the object or field does not exist.
+    /// The committed value of a field, or the value that `session` has written. `None` if the
+    /// object or field does not exist.
     ///
     /// # Errors
     /// `not-found` for the class; `call-timeout` if the object's partition gives no answer.

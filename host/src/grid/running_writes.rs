@@ -1,5 +1,5 @@
-//! The uncommitted writes of the runs that wait for a read or a call. The leader of an object is the
-//! host that runs its method, so a query of the same session finds them there.
+//! The uncommitted writes of the runs that wait for a read or a call. The leader of an object is
+//! the host that runs its method, so a query of the same session finds them there.
 
 use std::collections::HashMap;
 use std::sync::Arc;

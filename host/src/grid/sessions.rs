@@ -151,8 +151,8 @@ impl LazySession {
         Ok(session)
     }
 
-    /// Notes that the result of the run comes from a turn in `partition`, which has a session of its
-    /// own. A caller's session then cannot be valid, because it lacks the reads of that turn.
+    /// Notes that the result of the run comes from a turn in `partition`, which has a session of
+    /// its own. A caller's session then cannot be valid, because it lacks the reads of that turn.
     pub(crate) fn leave(&mut self, partition: PartitionId) {
         match self.opened.get().filter(|_| self.is_joined) {
             Some(opened) => opened.session.invalidate(partition),
@@ -240,7 +240,8 @@ impl RunSession {
         end_sessions(&leaders, self.end(validation)).await
     }
 
-    /// Takes the snapshot of the run's own group, which must have the object as the run has read it.
+    /// Takes the snapshot of the run's own group, which must have the object as the run has read
+    /// it.
     fn add_own_read(&self, own: &TurnSnapshot) -> Result<(), Problem> {
         debug_assert_eq!(self.session.request().mode(), SessionMode::Snapshot);
         let (partition, class) = (&own.location.partition, own.location.class);

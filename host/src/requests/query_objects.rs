@@ -34,8 +34,8 @@ const UPGRADE_RETRY_MS: u64 = 1_000;
 const INDEX_WAIT: Duration = Duration::from_secs(2);
 const INDEX_PAUSE: Duration = Duration::from_millis(10);
 
-/// How long the probe of a unique index waits for upgrades. An upgrade to the probed value waits for
-/// the prober, which must then withdraw.
+/// How long the probe of a unique index waits for upgrades. An upgrade to the probed value waits
+/// for the prober, which must then withdraw.
 const PROBE_UPGRADE_WAIT: Duration = Duration::from_secs(1);
 
 /// What a query has read from one log.

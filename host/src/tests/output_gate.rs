@@ -135,12 +135,7 @@ async fn turn_builds_on_commits_in_flight_and_its_reply_waits_for_them() {
     let missed = missed.unwrap_err();
     assert_eq!(missed.kind(), Code::VersionMismatch);
     // its answer is of a committed state
-    assert!(
-        missed
-            .detail
-            .contains(&format!("{}.4", host.tag().incarnation)),
-        "{missed}"
-    );
+    assert!(missed.detail.ends_with("its version is 4"), "{missed}");
     assert_eq!(host.tag().version, 4);
     host.odgm.shutdown().await;
 }

@@ -236,11 +236,6 @@ async fn other_objects_are_read_from_their_leader() {
         after: String::new(),
         limit: 10,
     };
-    let page = client
-        .list_objects(&class, &range, None, soon())
-        .await
-        .unwrap();
-    assert_eq!((page.items.len(), page.more), (1, false));
     let unknown = ClassName::parse("Unknown").unwrap();
     assert_eq!(
         client

@@ -15,10 +15,10 @@
 //! **Within one group,** a commit is validated and queued under the table's mutex. So the order of
 //! the log is a serial order, and each snapshot of the group is a consistent state.
 //!
-//! **Across groups,** a transaction first publishes its writes in each group, and then validates its
-//! reads in each group. Its place in the serial order is between these two steps, and thus before
-//! its entries. Such an intent is called *serialized*. A snapshot is consistent only for the reads
-//! that do not overlap a serialized intent.
+//! **Across groups,** a transaction first publishes its writes in each group, and then validates
+//! its reads in each group. Its place in the serial order is between these two steps, and thus
+//! before its entries. Such an intent is called *serialized*. A snapshot is consistent only for the
+//! reads that do not overlap a serialized intent.
 //!
 //! The table is in the leader's memory only. A new leader knows no session, so it validates none.
 //! The intents of the old leader are either applied by then, or stopped by the term fence, or

@@ -1,8 +1,8 @@
 //! The keys of index rows: a byte for the section, the values of an object's fields as bytes that
 //! sort like the values, then its id.
 //!
-//! [`oprc_types::indexes::value_keys`] has the bytes of each value. The byte `08` stands in place of
-//! the elements of a list that is too long for a row each.
+//! [`oprc_types::indexes::value_keys`] has the bytes of each value. The byte `08` stands in place
+//! of the elements of a list that is too long for a row each.
 //!
 //! A field with words has `01` in place of its value. Its elements are the beginnings of its words,
 //! as texts.

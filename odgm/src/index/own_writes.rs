@@ -1,5 +1,5 @@
-//! The uncommitted writes of a transaction, which its own queries must see. A query hides the stored
-//! rows of these objects, and computes their rows as a scan does.
+//! The uncommitted writes of a transaction, which its own queries must see. A query hides the
+//! stored rows of these objects, and computes their rows as a scan does.
 
 use std::collections::BTreeMap;
 

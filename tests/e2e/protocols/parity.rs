@@ -66,6 +66,10 @@ const REASONS: [(Code, &str); 16] = [
         "only a gateway gets it, and runs the live method for each",
     ),
     (Code::Yield, "only a calling turn gets it, and restarts"),
+    (
+        Code::UniqueViolation,
+        "it needs a class with a unique index: see `isolation::unique_values`",
+    ),
 ];
 
 /// Codes that have a test in `same_rejection`.

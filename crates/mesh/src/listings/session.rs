@@ -105,8 +105,8 @@ impl Session {
         reads.map(read).collect()
     }
 
-    /// Returns the requests that end the session, one for each group. [`Validation::Reader`] becomes
-    /// [`Validation::OnlyGroup`] if there is only one.
+    /// Returns the requests that end the session, one for each group. [`Validation::Reader`]
+    /// becomes [`Validation::OnlyGroup`] if there is only one.
     pub fn end(&self, catalog: &CatalogView, validation: Validation) -> Vec<EndSession> {
         let mut groups = BTreeMap::new();
         for SessionRead { partition, read } in self.take_reads() {
@@ -209,7 +209,8 @@ pub fn new_session_id() -> String {
     format!("{:x}", unique_number())
 }
 
-/// A number above [`INVALID_READ`]. The first number is random, so that the numbers of processes differ.
+/// A number above [`INVALID_READ`]. The first number is random, so that the numbers of processes
+/// differ.
 fn unique_number() -> u64 {
     static NEXT: LazyLock<AtomicU64> =
         LazyLock::new(|| AtomicU64::new(Uuid::new_v4().as_u64_pair().1));

@@ -48,7 +48,7 @@ pub(crate) struct Share(u64);
 
 impl Share {
     /// More shares make `.ci/run` shorter, and let a fault go unseen for more merges.
-    pub(crate) const COUNT: u64 = 6;
+    pub(crate) const COUNT: u64 = 8;
 
     /// The share with this number. `None` if there is none.
     pub(crate) fn numbered(number: u64) -> Option<Self> {

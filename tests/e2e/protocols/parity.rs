@@ -16,7 +16,7 @@ payload_kib = 64
 write_keys = 100";
 
 /// Error codes without a case, each with the reason.
-const REASONS: [(Code, &str); 16] = [
+const REASONS: [(Code, &str); 17] = [
     (
         Code::NoWorker,
         "only external functions have it: see `workers`",

@@ -33,7 +33,7 @@ const CALLS: [(&str, &str, &str, usize); 4] = [
         "Counter/objects/a/invoke/increment",
         JSON,
         r#"{"by":1}"#,
-        172,
+        170,
     ),
     ("Counter/objects/a/invoke/value", JSON, "{}", 74),
     (

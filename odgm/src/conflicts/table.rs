@@ -30,8 +30,6 @@ const LOG_MAX: usize = 1 << 16;
 const SESSION_MARGIN: Duration = Duration::from_secs(1);
 /// A waiting caller looks at the table at least this often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The id of a transaction has this many hexadecimal digits.
-const TRANSACTION_ID_BYTES: usize = 32;
 
 /// The partitions of the group, whose object locks hold the intents of prepared transactions.
 #[derive(Clone, Copy)]
@@ -592,8 +590,7 @@ impl Table {
     fn prepared(&mut self, group: GroupLocks<'_>) -> Result<Vec<Arc<Intent>>, OdgmError> {
         let mut known = take(&mut self.locks);
         for state in group.states.values() {
-            let candidates = state.locks.with_invocation_of(TRANSACTION_ID_BYTES);
-            for (id, (class, object)) in candidates {
+            for (id, (class, object)) in state.locks.of_transactions() {
                 let intent = match known.remove(&id) {
                     Some(intent) => intent,
                     None => match state.object_lock(class, &object)? {

@@ -20,6 +20,9 @@ use crate::storage::state_key::StateKey;
 /// The class and the id of an object.
 type LockId = (ClassId, String);
 
+/// The id of a transaction has this many hexadecimal digits.
+const TRANSACTION_ID_BYTES: usize = 32;
+
 /// Number, size, age, objects and messages of a partition's durable turns.
 #[derive(Default)]
 pub(crate) struct LockIndex {
@@ -39,6 +42,9 @@ struct Locks {
     /// The same as `objects`, each after the invocation id of its turn. The objects of a
     /// transaction all have its id.
     invocations: BTreeSet<(String, LockId)>,
+    /// The ids of the locks whose invocation id has the form of a transaction's id. Each read of
+    /// the conflict table lists these locks, so it must not have to visit all durable turns.
+    transactions: BTreeMap<LockId, u64>,
 }
 
 /// The object that the key of a lock names.
@@ -110,11 +116,11 @@ impl LockIndex {
         following.take(limit).map(|(id, _)| id.clone()).collect()
     }
 
-    /// The locks whose invocation ids have this length, each with the id of the lock.
-    pub(crate) fn with_invocation_of(&self, bytes: usize) -> Vec<(u64, LockId)> {
+    /// The locks that may belong to transactions, each after the id of the lock.
+    pub(crate) fn of_transactions(&self) -> Vec<(u64, LockId)> {
         let locks = self.published.read();
-        let found = (locks.objects.iter()).filter(|(_, header)| header.invocation.len() == bytes);
-        found.map(|(id, header)| (header.id, id.clone())).collect()
+        let found = locks.transactions.iter();
+        found.map(|(object, id)| (*id, object.clone())).collect()
     }
 
     pub(crate) fn objects_of(&self, invocation: &str) -> Vec<LockId> {
@@ -151,12 +157,16 @@ impl Locks {
             }
         }
         if let Some(header) = before {
+            self.transactions.remove(&id);
             self.invocations.remove(&(header.invocation, id.clone()));
             if let Some(message) = header.message {
                 self.messages.remove(&message);
             }
         }
         if let Some(header) = after {
+            if header.invocation.len() == TRANSACTION_ID_BYTES {
+                self.transactions.insert(id.clone(), header.id);
+            }
             self.invocations
                 .insert((header.invocation.clone(), id.clone()));
             self.messages.extend(header.message);

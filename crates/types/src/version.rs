@@ -142,6 +142,10 @@ pub enum Feature {
     RecoveredEtags,
     /// A forward step of a clock that no majority confirms does not make stored outcomes expire.
     ExpiryLag,
+    /// An index has rules for its fields, so that it has the values and the order that methods see.
+    IndexRules,
+    /// A deployment refuses a type that accepts fewer values than the type of the stored values.
+    NarrowerTypes,
 }
 
 impl Feature {
@@ -166,6 +170,8 @@ impl Feature {
             | Self::MessageTrial
             | Self::RecoveredEtags
             | Self::ExpiryLag
+            | Self::IndexRules
+            | Self::NarrowerTypes
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

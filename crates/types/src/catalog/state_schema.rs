@@ -40,6 +40,8 @@ struct Alternative<'a> {
     constant: Option<&'a Value>,
     /// The name that is stored with each value, to tell it from those of other branches of a union.
     tag: Option<&'a str>,
+    /// The keyword `order` of the schema, or of the nearest union or reference that leads to it.
+    order: Option<&'a Value>,
 }
 
 impl<'a> Schema<'a> {
@@ -86,18 +88,20 @@ impl<'a> Schema<'a> {
 
     fn alternatives(self) -> Vec<Alternative<'a>> {
         let mut found = Vec::new();
-        let mut open = vec![(self, None)];
+        let mut open = vec![(self, None, None)];
         for _ in 0..ALTERNATIVES_MAX {
-            let Some((schema, tag)) = open.pop() else {
+            let Some((schema, tag, order)) = open.pop() else {
                 break;
             };
             let node = schema.node;
             let tag = node["tag"].as_str().or(tag);
+            let order = node.get("order").or(order);
             let of = |kind, constant| Alternative {
                 schema,
                 kind,
                 constant,
                 tag,
+                order,
             };
             let target = node["$ref"]
                 .as_str()
@@ -107,7 +111,8 @@ impl<'a> Schema<'a> {
                 .flat_map(|keyword| schema.list(keyword));
             let parts: Vec<_> = branches.chain(target).collect();
             if !parts.is_empty() {
-                open.extend(parts.into_iter().rev().map(|part| (self.with(part), tag)));
+                let parts = parts.into_iter().rev();
+                open.extend(parts.map(|part| (self.with(part), tag, order)));
                 // Members beside the parts, as of a struct with a flattened enum, need a reader
                 // too. So does each part of `allOf`.
                 found.extend(node.get("properties").map(|_| of("object", None)));
@@ -196,6 +201,7 @@ impl<'a> Alternative<'a> {
             kind,
             constant,
             tag,
+            ..
         } = self;
         if let Some(tag) = tag {
             return format!("tagged {tag}");
@@ -263,6 +269,25 @@ impl<'a> Types<'a> {
     pub(crate) fn are_times(&self) -> bool {
         let mut values = self.0.iter().filter(|each| each.kind != "null").peekable();
         values.peek().is_some() && values.all(|each| each.format() == Some("date-time"))
+    }
+
+    /// The keyword `order` of each type except null.
+    pub(crate) fn orders(&self) -> impl Iterator<Item = Option<&'a Value>> {
+        let values = self.0.iter().filter(|each| each.kind != "null");
+        values.map(|each| each.order)
+    }
+
+    /// All values that have one of these JSON types, if each such value is a constant.
+    pub(crate) fn cases(&self, kinds: &[&str]) -> Option<Vec<&'a Value>> {
+        let has_kind = |each: &&Alternative<'a>| each.kind == "any" || kinds.contains(&each.kind);
+        let found = self.0.iter().filter(has_kind);
+        found.map(|each| each.constant).collect()
+    }
+
+    /// The schema of each type that is a JSON object.
+    pub(crate) fn records(&self) -> impl Iterator<Item = &'a Value> {
+        let records = self.0.iter().filter(|each| each.kind == "object");
+        records.map(|each| each.schema.node)
     }
 
     /// The types of the elements of those that are lists.

@@ -35,7 +35,7 @@ static WORD: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// What people often leave out between two words: apostrophes, hyphens, and invisible characters.
-const JOINERS: [&str; 9] = [
+pub(super) const JOINERS: [&str; 9] = [
     "'", "\u{2019}", "\u{2bb}", "\u{2bc}", "-", "\u{2010}", "\u{ad}", "\u{200c}", "\u{200d}",
 ];
 
@@ -132,7 +132,7 @@ fn fold(word: &str) -> String {
 /// Whether people leave out this mark when they type: accents, the vowel signs of Hebrew and
 /// Arabic, and variation selectors. The marks of other scripts distinguish words. The same for the
 /// spaces and punctuation that some characters decompose to, such as `⑴`.
-fn is_dropped(mark: char) -> bool {
+pub(super) fn is_dropped(mark: char) -> bool {
     let is_separator = mark.is_ascii() && !mark.is_ascii_alphanumeric();
     is_separator
         || matches!(mark,
@@ -145,7 +145,7 @@ fn is_dropped(mark: char) -> bool {
 }
 
 /// How people type a common lower-case letter that Unicode does not decompose.
-fn plain_spelling(letter: char) -> Option<&'static str> {
+pub(super) fn plain_spelling(letter: char) -> Option<&'static str> {
     Some(match letter {
         'ß' => "ss",
         'æ' => "ae",

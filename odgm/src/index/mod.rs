@@ -25,6 +25,7 @@ mod outdated_rows;
 #[cfg(test)]
 mod outdated_rows_tests;
 pub(crate) mod own_writes;
+mod prepared_objects;
 pub(crate) mod query;
 mod query_rows;
 pub(crate) mod rows;

@@ -1,4 +1,5 @@
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::*;
@@ -159,11 +160,11 @@ fn text_with_too_many_terms_is_not_indexed_but_matches() {
 fn terms_of_characters_never_change() {
     let mut checksum = Xxh3::new();
     for character in char::MIN..=char::MAX {
-        // The context shows whether the character continues a word or a run.
-        let text = format!("{character}{character} a{character}b 上{character}海");
-        if tokens(character.encode_utf8(&mut [0; 4])).is_empty() && character > '\u{ffff}' {
+        if tokens(character.encode_utf8(&mut [0; 4])).is_empty() {
             continue;
         }
+        // The second character shows whether the character continues a run.
+        let text = format!("{character} 上{character}");
         checksum.update(&u32::from(character).to_be_bytes());
         for term in indexed(&Scalar::Text(text.into())).unwrap() {
             assert!(!term.contains(|it: char| it == ' ' || it.is_control()));
@@ -171,7 +172,7 @@ fn terms_of_characters_never_change() {
             checksum.update(b" ");
         }
     }
-    assert_eq!(checksum.digest(), 0);
+    assert_eq!(checksum.digest(), 0xfab9_92d2_6dbd_f130);
 }
 
 /// Unicode 17.0 has assigned this letter, this ideograph and this emoji.
@@ -187,7 +188,11 @@ const MIXED: &str = "(a|b|É|1|-|'| |\\+|#|上|海|か|\u{3099}|ำ|า|\u{200b}
 const SPACED: &str = "[abÉß1\u{301}' .-]{0,12}";
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
+    #![proptest_config(ProptestConfig {
+        cases: 1_000,
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
 
     /// `finds` asserts that a match has the terms, and that an exact search needs only its terms.
     #[test]

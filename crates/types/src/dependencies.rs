@@ -7,7 +7,9 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use crate::catalog::{Collation, FieldRule};
 use crate::id::ClassName;
+use crate::indexes::search_terms::Search;
 use crate::indexes::{IndexField, IndexTime, value_keys, words};
 use crate::key_range::KeyRange;
 use crate::read_set::{Dependency, DependencyKind};
@@ -22,6 +24,8 @@ const FIELD_RANGES_MAX: usize = 64;
 const BOUND_BYTES_MAX: usize = 64;
 /// Joins the words of a search. No word has it.
 const WORD_SEPARATOR: &str = ",";
+/// The term of a field that is missing or null.
+const MISSING_TERM: &str = "null";
 
 impl Dependency {
     /// On one object, which need not exist.
@@ -59,21 +63,39 @@ impl Dependency {
 
     /// Those of a query with this `order`, such as `-due,name`. `page` has the objects that it has
     /// found, unless it counts or has failed. Their first field of the order narrows the range.
+    /// `rule_of` returns the rule of the field with a path.
     pub fn of_query(
         class: &ClassName,
         conditions: &[Condition],
         order: &str,
         page: Option<&QueryPage>,
+        rule_of: impl Fn(&str) -> FieldRule,
     ) -> Vec<Self> {
+        // An event does not have the default with which an object can enter the result.
+        let mut missing = None;
         let (entering, deciding): (_, Vec<_>) = match most_selective(conditions) {
             Some((condition, term)) if condition.is_search() => {
-                let search = Self::new(class.as_str(), DependencyKind::Words, &condition.field);
-                (Self { term, ..search }, vec![&*condition.field])
+                let Condition { field, value, .. } = condition;
+                if may_default_to(&rule_of(field), |text| !text.is_empty()) {
+                    missing = Some(Self::on_value(class, field, MISSING_TERM.to_owned()));
+                }
+                let search = Self {
+                    term,
+                    end: value.clone(),
+                    ..Self::new(class.as_str(), DependencyKind::Words, field)
+                };
+                (search, vec![field.as_str()])
             }
             Some((Condition { field, .. }, term)) => {
+                if may_default_to(&rule_of(field), |default| default == term) {
+                    missing = Some(Self::on_value(class, field, MISSING_TERM.to_owned()));
+                }
                 (Self::on_value(class, field, term), vec![field])
             }
-            None => match Self::on_range(class, conditions, order, page) {
+            // An event does not tell the order of the cases of an enum either.
+            None => match Self::on_range(class, conditions, order, page)
+                .filter(|range| rule_of(&range.subject).collation() != Collation::Cases)
+            {
                 Some(range) => (range, conditions.iter().map(|it| &*it.field).collect()),
                 None => return vec![Self::on_class(class.as_str())],
             },
@@ -81,6 +103,7 @@ impl Dependency {
 
         // The value tells which objects enter the result or change in it, but not which leave.
         let mut all = vec![entering];
+        all.extend(missing);
         let found = page.iter().flat_map(|page| &page.items);
         all.extend(found.map(|found| Self::on_object(class, &found.object.id)));
         if page.is_none_or(|page| page.more) {
@@ -149,9 +172,11 @@ impl Dependency {
         !is_beyond(&self.term, Ordering::Less) && !is_beyond(&self.end, Ordering::Greater)
     }
 
-    /// Whether this search of [`DependencyKind::Words`] finds a field with these words.
-    pub fn is_met_by(&self, field: &BTreeSet<String>) -> bool {
-        words::has_all(field, self.term.split(WORD_SEPARATOR))
+    /// Whether this search of [`DependencyKind::Words`] may find a `value`, in an index with or
+    /// without rules. `words` are the result of [`words::of_value`].
+    pub fn is_met_by(&self, value: &Scalar<'_>, words: &BTreeSet<String>) -> bool {
+        words::has_all(words, self.term.split(WORD_SEPARATOR))
+            || (!self.end.is_empty() && Search::parse(&self.end).matches(value))
     }
 
     /// Those that a commit touches, except for values, ranges and words.
@@ -183,9 +208,9 @@ impl Dependency {
     /// Those that a commit touches, if the field of `path` has these bytes afterwards.
     pub fn of_value(class: &ClassName, path: &str, field: &[u8]) -> Vec<Self> {
         let value = Scalar::of_field(field, IndexField::parse(path).pointer());
-        let elements = value.elements();
-        let terms = elements.chain([value]).filter_map(|value| term(&value));
-        terms
+        let missing = (value == Scalar::Null).then(|| MISSING_TERM.to_owned());
+        terms(value)
+            .chain(missing)
             .map(|term| Self::on_value(class, path, term))
             .collect()
     }
@@ -238,11 +263,16 @@ fn bound_of(value: &Scalar<'_>) -> String {
         .unwrap_or_default()
 }
 
-/// The order of two values of one type, if it is the same whether or not their index has times.
+/// The order of two values of one type, if it is the same in each index that they can be in.
 fn certain_order(value: &Scalar<'_>, other: &Scalar<'_>) -> Option<Ordering> {
-    let keys = |is_time| {
+    let keys = |is_time, collation: Option<Collation>| {
+        let rule = collation.map(|collation| FieldRule {
+            collation: collation as i32,
+            ..FieldRule::default()
+        });
         let field = IndexField {
             is_time,
+            rule: rule.as_ref(),
             ..IndexField::ascending("")
         };
         [value, other].map(|scalar| {
@@ -252,9 +282,29 @@ fn certain_order(value: &Scalar<'_>, other: &Scalar<'_>) -> Option<Ordering> {
         })
     };
     let order = |[left, right]: &[Vec<u8>; 2]| (left[0] == right[0]).then(|| left.cmp(right));
-    let (plain, times) = (keys(false), keys(true));
+    let plain = order(&keys(false, None))?;
+    let times = keys(true, None);
     let are_no_times = times.iter().all(|key| key[0] == value_keys::NULL);
-    order(&plain).filter(|it| are_no_times || order(&times) == Some(*it))
+    let with_rules = [
+        keys(true, Some(Collation::Utf8)),
+        keys(false, Some(Collation::Utf16)),
+        keys(false, Some(Collation::Decimal)),
+    ];
+    let agrees = |keys: &[Vec<u8>; 2]| order(keys) == Some(plain);
+    ((are_no_times || agrees(&times)) && with_rules.iter().all(agrees)).then_some(plain)
+}
+
+/// Whether a missing field can count as a value with a [`term`] that `is_wanted`.
+fn may_default_to(rule: &FieldRule, is_wanted: impl Fn(&str) -> bool) -> bool {
+    let defaults = rule.defaults.iter().filter(|json| !json.is_empty());
+    let mut all = defaults.flat_map(|json| terms(Scalar::of_field(json.as_bytes(), "")));
+    rule.is_computed || all.any(|term| is_wanted(&term))
+}
+
+/// The [`term`] of a value, or those of its elements.
+fn terms(value: Scalar<'_>) -> impl Iterator<Item = String> {
+    let elements = value.elements();
+    elements.chain([value]).filter_map(|value| term(&value))
 }
 
 /// The condition that probably has the fewest objects, with its term: the id of a user is longer
@@ -283,7 +333,7 @@ fn term(value: &Scalar<'_>) -> Option<String> {
         Scalar::Bool(value) => return Some(value.to_string()),
         Scalar::Null | Scalar::List(_) | Scalar::Record => return None,
     };
-    if let Some(time) = IndexTime::parse_or_utc(text) {
+    if let Some(time) = IndexTime::parse_extended(text) {
         return Some(time.seconds.to_string());
     }
     // the sum makes 0 of -0
@@ -380,6 +430,29 @@ mod tests {
         read.iter().any(|dependency| touched.contains(dependency))
     }
 
+    fn of_query(
+        conditions: &[Condition],
+        order: &str,
+        page: Option<&QueryPage>,
+    ) -> Vec<Dependency> {
+        Dependency::of_query(&class(), conditions, order, page, |_| FieldRule::default())
+    }
+
+    #[test]
+    fn query_for_the_default_depends_on_objects_without_the_field() {
+        let rule = |_: &str| FieldRule {
+            defaults: vec!["false".into()],
+            ..FieldRule::default()
+        };
+        for (condition, expected) in [("a=false", true), ("a=true", false)] {
+            let conditions = [parse_condition(condition).unwrap()];
+            let page = QueryPage::default();
+            let read = Dependency::of_query(&class(), &conditions, "", Some(&page), rule);
+            let touched = Dependency::of_value(&class(), "a", b"null");
+            assert_eq!(intersect(&read, &touched), expected, "{condition}");
+        }
+    }
+
     #[test]
     fn query_depends_on_the_values_that_meet_its_condition() {
         for (condition, field, expected) in [
@@ -394,7 +467,7 @@ mod tests {
             ("a=2027-01-01", r#""2027-01-01T01:00:00+01:00""#, true),
         ] {
             let conditions = [parse_condition(condition).unwrap()];
-            let read = Dependency::of_query(&class(), &conditions, "", Some(&QueryPage::default()));
+            let read = of_query(&conditions, "", Some(&QueryPage::default()));
             let touched = Dependency::of_value(&class(), &conditions[0].field, field.as_bytes());
             assert_eq!(intersect(&read, &touched), expected, "{condition} {field}");
         }
@@ -404,11 +477,15 @@ mod tests {
     fn search_depends_on_the_texts_that_it_finds() {
         let read = |condition| {
             let conditions = [parse_condition(condition).unwrap()];
-            Dependency::of_query(&class(), &conditions, "", Some(&QueryPage::default())).remove(0)
+            of_query(&conditions, "", Some(&QueryPage::default())).remove(0)
         };
-        let words = |text: &str| words::of_value(&Scalar::Text(text.into()));
-        assert!(read("a~=ben le").is_met_by(&words("Lee, Benjamín")));
-        assert!(!read("a~=ben le").is_met_by(&words("Ben Li")));
+        let is_met = |condition, text: &str| {
+            let value = Scalar::Text(text.into());
+            read(condition).is_met_by(&value, &words::of_value(&value))
+        };
+        assert!(is_met("a~=ben le", "Lee, Benjamín"));
+        assert!(!is_met("a~=ben le", "Ben Li"));
+        assert!(is_met("a~=วิทยุ", "ฉันชอบฟังวิทยุทุกวัน"));
         assert_eq!(read("a~=").kind(), DependencyKind::Class);
     }
 
@@ -424,7 +501,7 @@ mod tests {
             ("a<1", ObjectAction::None, "a", false),
         ] {
             let conditions = [parse_condition(condition).unwrap()];
-            let read = Dependency::of_query(&class(), &conditions, "", None);
+            let read = of_query(&conditions, "", None);
             let change = FieldChange {
                 key: key.into(),
                 ..FieldChange::default()
@@ -453,6 +530,8 @@ mod tests {
             ("a", "10", "11", false),
             ("a", "10", r#""11""#, true),
             ("a", r#""m""#, r#""n""#, false),
+            ("-a", r#""20""#, r#""100""#, true),
+            ("a", r#""100""#, r#""20""#, true),
             ("-a", noon, r#""2027-01-01T11:00:00Z""#, false),
             ("-a", noon, r#""2027-01-01T11:00:00-02:00""#, true),
         ] {
@@ -468,7 +547,7 @@ mod tests {
                 more: true,
                 ..QueryPage::default()
             };
-            let read = Dependency::of_query(&class(), &[], order, Some(&page));
+            let read = of_query(&[], order, Some(&page));
             assert_eq!(read[0].kind(), DependencyKind::Values);
             assert_eq!(
                 read[0].has_value(field.as_bytes()),

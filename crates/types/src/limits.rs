@@ -79,20 +79,29 @@ pub const CLASS_INDEXES_MAX: usize = 16;
 pub const INDEX_FIELDS_MAX: usize = 4;
 /// Members in the JSON pointer of such a field; more is `invalid`.
 pub const INDEX_MEMBERS_MAX: usize = 32;
-/// Length of a text or number in a query; longer is `invalid`. Indexes compare no more of a field,
-/// and order longer values with the same beginning by the ids of their objects.
+/// Length of a string or number in an indexed field, or in a condition. A longer write is
+/// `payload-too-large`, and a longer condition is `invalid`. The limit keeps cursors short enough
+/// for a URL. An index compares a longer value that was stored before the index just as exactly.
+pub const INDEX_VALUE_BYTES_MAX: usize = 4 * KIB;
+/// Elements of an indexed list; a write of more is `payload-too-large`.
+pub const INDEX_LIST_ELEMENTS_MAX: usize = 10_000;
+/// Bytes that the rows for the elements or words of one field take for the index's other fields; a
+/// write of more is `payload-too-large`.
+pub const INDEX_ROWS_BYTES_MAX: usize = 8 * MIB;
+/// Length of the text that a query searches for; longer is `invalid`. An index without rules also
+/// compares no more of any string or number.
 pub const INDEX_TEXT_BYTES_MAX: usize = 256;
-/// Elements of a list that get rows in an index. A query reads a longer list from its object,
-/// within the limits of a scan.
+/// Elements of a list that get rows in an index without rules. A query reads a longer list from its
+/// object, within the limits of a scan.
 pub const INDEX_ELEMENTS_MAX: usize = 1_000;
-/// Distinct beginnings of the words in a text that get rows in an index, which suffices for about
-/// 10,000 words of prose. A write of more is `payload-too-large`. A longer text that is older than
-/// the index is read from its object, like a long list.
+/// Distinct beginnings of the words in a text that get rows in an index without rules. A write of
+/// more is `payload-too-large`. A longer text that is older than the index is read from its object,
+/// like a long list.
 pub const INDEX_BEGINNINGS_MAX: usize = 10_000;
-/// Characters of a word that a search compares, after folding.
+/// Characters of a word that a search compares in an index without rules, after folding.
 pub const WORD_CHARS_MAX: usize = 32;
-/// Size of a field's value in an index. A larger one counts as missing, except for `has` and
-/// searches, which read it from its object.
+/// Size of a field whose words are indexed; a larger write is `payload-too-large`. In an index
+/// without rules, any larger field counts as missing, except for `has` and searches.
 pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 /// Conditions of a query; more is `invalid`.
 pub const QUERY_CONDITIONS_MAX: usize = 16;
@@ -105,8 +114,9 @@ pub const QUERY_BYTES_MAX: usize = 8 * MIB;
 /// A host ends a page of a query when it has read this much for each partition, or
 /// [`PAGE_BYTES_MAX`].
 pub const QUERY_VALUES_BYTES_MAX: usize = 64 * KIB;
-/// Length of a position in the result of a query; longer is `invalid`.
-pub const QUERY_POSITION_BYTES_MAX: usize = 4 * KIB;
+/// Length of a position in the result of a query; longer is `invalid`. A position has the indexed
+/// values of an object, which can be as large as a field if they are older than the index.
+pub const QUERY_POSITION_BYTES_MAX: usize = 2 * MIB;
 /// Objects of a class in one partition that a query without an index reads, which takes
 /// milliseconds; more is `invalid`.
 pub const SCAN_OBJECTS_MAX: usize = 1_000;
@@ -505,7 +515,7 @@ const _: () = {
     assert!(PAGE_ITEMS_DEFAULT <= PAGE_ITEMS_MAX);
     // a position has the escaped values of an index and an id
     let position_bytes =
-        INDEX_FIELDS_MAX * (2 * INDEX_TEXT_BYTES_MAX + 4) + OBJECT_ID_BYTES_MAX + 2;
+        INDEX_FIELDS_MAX * (2 * INDEX_VALUE_BYTES_MAX + 4) + OBJECT_ID_BYTES_MAX + 2;
     assert!(position_bytes <= QUERY_POSITION_BYTES_MAX);
     assert!(COUNT_STEP_MAX as u64 <= QUERY_COUNT_MAX);
     // the log has space for several of the largest events

@@ -66,8 +66,8 @@ pub enum DependencyKind {
     /// Those of any object that then has a value from `term` to `end` in the field with this path.
     /// The bounds are written like the value of a field.
     Values = 6,
-    /// Those of any object that a search for `term` in the field with this path then finds.
-    /// `Feature::WordSearch`.
+    /// Those of any object that a search for `term` in the field with this path then finds. `end`
+    /// has the search as it was typed, for an index with rules. `Feature::WordSearch`.
     Words = 7,
 }
 

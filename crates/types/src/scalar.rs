@@ -73,6 +73,24 @@ impl<'a> Scalar<'a> {
     }
 }
 
+/// The JSON text that a JSON pointer leads to in a document.
+pub(crate) fn json_at<'a>(document: &'a str, pointer: &str) -> Option<&'a str> {
+    find(document, pointer).ok().flatten().map(RawValue::get)
+}
+
+/// The position in a JSON pointer, counted from 1, of the first member that its JSON object lacks.
+/// `None` if the pointer leads to a value, or meets another type than an object on its way.
+pub(crate) fn first_missing_member(document: &str, pointer: &str) -> Option<usize> {
+    let mut parent = document.trim_ascii_start();
+    for (position, step) in (1..).zip(pointer.split('/').skip(1)) {
+        match json_at(parent, &format!("/{step}")) {
+            Some(member) => parent = member,
+            None => return parent.starts_with('{').then_some(position),
+        }
+    }
+    None
+}
+
 /// The `$value` of a JSON object that also has a `$type`.
 fn tagged_value(json: &str) -> Option<&str> {
     if !json.starts_with('{') {

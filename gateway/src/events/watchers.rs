@@ -111,10 +111,10 @@ impl Watchers {
                     let value = values.fields.first().map_or(&b"null"[..], |it| &it.value);
                     self.wake(&Dependency::of_value(class, path, value), event);
                     let pointer = IndexField::parse(path).pointer();
-                    let words =
-                        LazyCell::new(|| words::of_value(&Scalar::of_field(value, pointer)));
+                    let text = LazyCell::new(|| Scalar::of_field(value, pointer));
+                    let words = LazyCell::new(|| words::of_value(&text));
                     self.wake_ranges(path, event, |range| match range.kind() {
-                        DependencyKind::Words => range.is_met_by(&words),
+                        DependencyKind::Words => range.is_met_by(&text, &words),
                         _ => range.has_value(value),
                     });
                 }

@@ -13,6 +13,7 @@ use oprc_odgm::{Change, CommitCheck, IntentGuard, IntentOwner, OdgmError, confli
 use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
+use oprc_types::indexes::IndexField;
 use oprc_types::wire::{Consistency, ProbeKeys, QueryMatch, QueryObjects, UniqueChange};
 use tokio::time::Instant;
 
@@ -105,8 +106,14 @@ fn change_in(
         _ if write.keeps(key) => stored(key),
         found => Ok(found.and_then(|write| write.value.clone())),
     };
+    // An expiry cannot be refused, even if another object has the default of the field.
+    let mut is_expiry = false;
+    for key in index.parsed_fields().map(IndexField::key) {
+        is_expiry |= written(key)?.is_none() && snapshot.is_expired(key)?;
+    }
     let new = match write.change {
         Change::Delete => None,
+        _ if is_expiry => None,
         // A value from before the index must not block the upgrade. No write can duplicate it.
         _ => match unique_key(&index, written) {
             Err(problem) if is_upgrade && problem.kind() == Code::Invalid => None,

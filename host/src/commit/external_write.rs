@@ -279,9 +279,15 @@ pub(crate) fn write_set_of_write(
         checks.check(builder.class, &change.writes, write.is_lenient)?;
     }
     let expirations = expirations(write, snapshot, &mut change)?;
-    let mut write_set = if write.skips_triggers {
+    let mut write_set = if write.skips_triggers || write.is_lenient {
         let mut class = builder.class.without_methods();
-        class.settings.triggers.clear();
+        if write.skips_triggers {
+            class.settings.triggers.clear();
+        }
+        // A restored value can be older than the index whose limits it exceeds.
+        if write.is_lenient {
+            class.settings.indexes.clear();
+        }
         WriteSetBuilder::new(&class, snapshot, source).of_write(change, expirations)?
     } else {
         builder.of_write(change, expirations)?

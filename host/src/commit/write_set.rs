@@ -9,6 +9,7 @@ use oprc_odgm::{
 };
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::FieldKey;
 use oprc_types::limits::{
     OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
 };
@@ -171,7 +172,7 @@ impl<'a> WriteSetBuilder<'a> {
     /// # Errors
     /// `write-limit` for too many messages or times of fields, `denied` for a message that the
     /// class may not send, `conflict` for writes after a deletion that must wait for workflows,
-    /// `payload-too-large` for a text that is too long for an index of its words.
+    /// `payload-too-large` for a value that is too long for an index.
     pub(crate) fn of_changes(
         self,
         changes: BufferedChanges,
@@ -181,7 +182,7 @@ impl<'a> WriteSetBuilder<'a> {
         let mut set = WriteSet::unchanged();
         let is_cleared = !changes.fields.shows_committed();
         if let Some(change) = changes.fields.into_change() {
-            self.check_texts(&change)?;
+            self.check_indexed_values(&change)?;
             set.change = change;
         }
         set.events = changes.events.items;
@@ -247,7 +248,7 @@ impl<'a> WriteSetBuilder<'a> {
         change: ObjectChange,
         expirations: FieldExpirations,
     ) -> Result<WriteSet, Problem> {
-        self.check_texts(&change)?;
+        self.check_indexed_values(&change)?;
         let mut set = WriteSet::unchanged();
         set.change = change;
         let fired = self.apply_times(&mut set, expirations, &mut ReadBudget::default())?;
@@ -271,9 +272,11 @@ impl<'a> WriteSetBuilder<'a> {
         }
     }
 
-    fn check_texts(self, change: &ObjectChange) -> Result<(), Problem> {
+    fn check_indexed_values(self, change: &ObjectChange) -> Result<(), Problem> {
+        let keeps_fields = change.change == Change::Merge;
+        let stored = |key: &str| self.snapshot.field(&FieldKey::parse(key)?);
         let mut indexes = self.class.settings.indexes.iter();
-        indexes.try_for_each(|index| index.check_texts(&change.writes))
+        indexes.try_for_each(|index| index.check_writes(&change.writes, keeps_fields, stored))
     }
 
     /// Only settles the message that a failed method was run for, if there is one.

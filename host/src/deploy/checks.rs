@@ -198,7 +198,13 @@ async fn check_revision(
     if let Some(state) = &mut state {
         record_consent(host, &class, state, &deploy.lose_state)?;
     }
-    fit_indexes_to_state(&mut deploy.settings.indexes, state.as_ref())?;
+    let view = host.odgm.catalog().view();
+    fit_indexes_to_state(&mut deploy.settings.indexes, state.as_ref(), view.version())?;
+    if whole.canary_percent.is_some()
+        && let Some(stable) = view.class(class.as_str())
+    {
+        stable.check_canary_rules(state.as_ref())?;
+    }
     Ok(NewRevision {
         class,
         digest,

@@ -1,7 +1,7 @@
 //! Upgrades objects without a call that writes: for read-only methods, for queries, and in the
 //! background after a deployment.
 //!
-//! No progress is stored. The index of state versions names the objects that are left, so any
+//! No progress is stored. The indexes of the class name the objects that are left, so any
 //! leader can continue, and an object that is upgraded twice changes only once.
 
 use std::collections::HashSet;
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use oprc_types::catalog::{CallTarget, Class};
+use oprc_types::catalog::{CallTarget, Class, Index};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Consistency, Leadership};
@@ -38,7 +38,8 @@ const EARLIER_RUN_WAIT: Duration = Duration::from_secs(1);
 /// The pause before the background work repeats what has failed for a passing reason.
 const BACKGROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns once the committed state of an object has the state version of its class.
+/// Returns once the committed state of an object has the state version of its class, and all fields
+/// whose initial values are computed.
 ///
 /// # Errors
 /// `not-leader`; `deadline`; `conflict` if the object has a higher version; and those of
@@ -72,8 +73,19 @@ async fn try_upgrade(
         .resolve(name, CallTarget::Object(object))
         .await?;
     let location = turns.locator.locate_for(&class.class, name, object)?;
-    let is_outdated =
-        || TurnSnapshot::for_turn(name, object, location.clone(), None)?.is_outdated(&class.class);
+    let computed = class.class.computed_fields();
+    let needs_upgrade = |snapshot: &TurnSnapshot| -> Result<bool, Problem> {
+        let keys = computed.iter().map(String::as_str);
+        Ok(snapshot.is_outdated(&class.class)? || snapshot.lacks_any(keys)?)
+    };
+    let is_outdated = || {
+        needs_upgrade(&*TurnSnapshot::for_turn(
+            name,
+            object,
+            location.clone(),
+            None,
+        )?)
+    };
     if !is_outdated()? {
         return Ok(true);
     }
@@ -95,7 +107,7 @@ async fn try_upgrade(
     }
 
     let snapshot = TurnSnapshot::for_turn(name, object, newest, speculative)?;
-    if !snapshot.is_outdated(&class.class)? {
+    if !needs_upgrade(&snapshot)? {
         return Ok(false); // the commit that has changed this may still be in flight
     }
     let tasks = &turns.durable.tasks;
@@ -167,7 +179,7 @@ pub(crate) async fn upgrade_in_background(turns: Arc<TurnExecutor>) {
         let before = std::mem::take(&mut begun);
         for class in view.classes.iter() {
             let key = (class.id, class.revision);
-            if class.state_version() > 1 && begun.insert(key) && !before.contains(&key) {
+            if !class.upgrade_indexes().is_empty() && begun.insert(key) && !before.contains(&key) {
                 passes.push(upgrade_class(&turns, class.clone()).boxed());
             }
         }
@@ -187,28 +199,31 @@ pub(crate) async fn upgrade_in_background(turns: Arc<TurnExecutor>) {
 
 /// Upgrades the objects of a class that this host leads. Ends early if the class is replaced.
 async fn upgrade_class(turns: &TurnExecutor, class: Arc<Class>) {
-    let mut left: Vec<Leadership> = turns.classes.odgm.leadership().borrow().clone();
+    let led: Vec<Leadership> = turns.classes.odgm.leadership().borrow().clone();
+    let indexes = class.upgrade_indexes();
+    let mut left = Vec::new();
+    for index in &indexes {
+        left.extend(led.iter().map(|leadership| (index, *leadership)));
+    }
     while !left.is_empty() {
-        for leadership in std::mem::take(&mut left) {
-            if upgrade_partition(turns, &class, leadership).await != Ok(true) {
-                left.push(leadership);
+        for (index, leadership) in std::mem::take(&mut left) {
+            if upgrade_partition(turns, &class, index, leadership).await != Ok(true) {
+                left.push((index, leadership));
             }
         }
         sleep(BACKGROUND_PAUSE).await;
     }
 }
 
-/// Makes one pass over the outdated objects of a class in a partition. Returns `false` if another
-/// pass can upgrade more of them.
+/// Makes one pass over the objects of a partition that are outdated in `index`. Returns `false` if
+/// another pass can upgrade more of them.
 async fn upgrade_partition(
     turns: &TurnExecutor,
     class: &Class,
+    index: &Index,
     Leadership { partition, .. }: Leadership,
 ) -> Result<bool, Problem> {
     let name = ClassName::parse(&class.name)?;
-    let Some(index) = class.state_version_index() else {
-        return Ok(true);
-    };
     let mut after = Bytes::new();
     let mut is_done = true;
     loop {
@@ -224,7 +239,7 @@ async fn upgrade_partition(
             .locator
             .partition(partition)?
             .query_reader(class.id, &[], Consistency::Stale)
-            .outdated_objects(&index, &after, CONCURRENT_UPGRADES)?;
+            .outdated_objects(index, &after, CONCURRENT_UPGRADES)?;
         let Some(outdated) = outdated else {
             return Ok(false);
         };

@@ -5,11 +5,12 @@
 //! runs the upgrade hook, commits all its changes or none, and gives the turn back. Calls keep
 //! their order meanwhile, and the task goes on if its caller gives up.
 
+use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::Rejection;
+use oprc_odgm::{Change, Rejection};
 use oprc_types::catalog::{ClassLimits, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::MethodName;
@@ -112,11 +113,37 @@ pub(crate) async fn run_hook(
     let access = call_hook(guests, class, snapshot, client).await?;
     let builder = WriteSetBuilder::new(&class.class, &access.snapshot, TurnSource::Caller);
     let write_set = builder.of_upgrade(access.changes)?;
+    check_computed_fields(class, &access.snapshot, &write_set)?;
     Ok(HookRun {
         snapshot: access.snapshot,
         write_set,
         has_read_others: access.external.has_read_others(),
     })
+}
+
+/// Checks that an upgrade leaves no field with a computed initial value missing. Otherwise the
+/// object would need one upgrade after another.
+fn check_computed_fields(
+    class: &LoadedClass,
+    snapshot: &TurnSnapshot,
+    write_set: &WriteSet,
+) -> Result<(), Problem> {
+    let write = write_set.object_write(snapshot);
+    if write.change == Change::Delete {
+        return Ok(());
+    }
+    for key in class.class.computed_fields() {
+        let is_missing = match write.writes.iter().rfind(|write| write.key == key) {
+            Some(written) => written.value.is_none(),
+            None => !write.keeps(&key) || snapshot.lacks_any(once(key.as_str()))?,
+        };
+        if is_missing {
+            let detail = format!("it has not stored the computed initial value of {key}");
+            return Err(Problem::new(Code::Trap, detail)
+                .hint("store the field in the upgrade hook, or give it a constant initial value"));
+        }
+    }
+    Ok(())
 }
 
 /// Like [`run_hook`], but returns the changes in their buffer.

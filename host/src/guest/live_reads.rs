@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use oprc_types::catalog::CatalogView;
 use oprc_types::dependencies::{Dependencies, first_of_order};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
@@ -42,6 +43,7 @@ impl LiveReads {
     /// Makes a read of other objects with `fetch`, and adds it.
     pub(super) async fn add_read<F: Future<Output = Result<Answer, Problem>>>(
         &self,
+        catalog: &CatalogView,
         class: &ClassName,
         mut read: ObjectRead,
         fetch: impl FnOnce(ObjectRead) -> F,
@@ -59,7 +61,11 @@ impl LiveReads {
             }
             ObjectRead::List(_) => vec![Dependency::on_class(class.as_str())],
             ObjectRead::Query(QueryRequest { query, .. }) => {
-                Dependency::of_query(class, &query.conditions, &query.order, page.as_deref())
+                let deployed = catalog.class(class.as_str());
+                let rule_of =
+                    |path: &str| deployed.map(|it| it.field_rule(path)).unwrap_or_default();
+                let (conditions, page) = (&query.conditions, page.as_deref());
+                Dependency::of_query(class, conditions, &query.order, page, rule_of)
             }
         };
         self.dependencies.lock().extend(dependencies);

@@ -82,7 +82,7 @@ impl ExternalAccess {
             };
             let fetch = |read| source.fetch(read, until);
             let answer = match &live {
-                Some(live) => Box::pin(live.add_read(class, read, fetch)).await,
+                Some(live) => Box::pin(live.add_read(&client.catalog(), class, read, fetch)).await,
                 None => fetch(read).await,
             };
             // The read has looked up the name itself, in a catalog that may be newer.

@@ -9,9 +9,10 @@ use oprc_odgm::{
     AwakeGuard, Connection, DueField, FieldRange, Head, OutgoingMessage, Reader, Rejection,
     TimerTotals,
 };
-use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
+use oprc_types::catalog::{Class, Index, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::indexes::IndexField;
 use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{ConnectionId, Field, Tag};
@@ -185,7 +186,8 @@ impl TurnSnapshot {
         }
     }
 
-    /// Whether the object exists, and has another state version than `class`.
+    /// Whether the object exists and needs an upgrade: it has another state version than `class`,
+    /// or lacks an indexed field whose initial value is computed.
     ///
     /// # Errors
     /// `stale-class` if newer code has upgraded it. The database cannot be read, or the stored
@@ -202,7 +204,27 @@ impl TurnSnapshot {
             let detail = "a deployment has upgraded the object";
             return Err(Problem::not_run(Code::StaleClass, detail));
         }
-        Ok(stored != current)
+        let indexes = class.settings.indexes.iter();
+        let indexes = indexes.filter(|index| index.has_computed_field());
+        let fields = indexes.flat_map(Index::parsed_fields);
+        let computed = fields.filter(|field| field.is_computed());
+        Ok(stored != current || self.lacks_any(computed.map(IndexField::key))?)
+    }
+
+    /// Whether the object exists, and one of these fields is missing or has expired.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(crate) fn lacks_any<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k str>,
+    ) -> Result<bool, Problem> {
+        for key in keys.filter(|_| self.head.is_some()) {
+            if self.live_field(&FieldKey::parse(key)?)?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// When a field expires, in milliseconds since the Unix epoch. Turns that change times are

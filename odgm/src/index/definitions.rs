@@ -11,7 +11,8 @@ use oprc_types::id::ClassId;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::keys::row_key;
+use super::expiry_rows::expiry_rows;
+use super::keys::{EXPIRY_BIT, INCOMPLETE_BIT, row_key};
 use super::outdated_rows::{
     PREPARED_SECTION, STALE_SECTION, delete_prepared, is_outdated, stored_version,
 };
@@ -132,6 +133,10 @@ fn build_index(
             continue;
         };
         let rows = space.index_rows_prefix(class, index.number);
+        for row in expiry_rows(state, class, object, record.head, &index.definition)? {
+            index.list_bits |= EXPIRY_BIT;
+            batch.put(row_key(rows.clone(), &row, object), row_value(object, None));
+        }
         if index.definition.state_version != 0 {
             let version = stored_version(state, class, object, record.head)?;
             if is_outdated(version, &index.definition) {
@@ -142,6 +147,12 @@ fn build_index(
         }
 
         values.read(state, class, object, record.head)?;
+        if values.is_incomplete(&index.definition) {
+            index.list_bits |= INCOMPLETE_BIT;
+            let mark = row_key(rows, &[STALE_SECTION], object);
+            batch.put(mark, row_value(object, None));
+            continue;
+        }
         index.list_bits |= values.list_bits(&index.definition);
         for row in values.element_rows(&index.definition) {
             batch.put(row_key(rows.clone(), &row, object), row_value(object, None));
@@ -215,7 +226,9 @@ fn prepare_rows(
                     .collect(),
             };
             let is_confirmed = earlier.is_some_and(|earlier| earlier.rows == prepared.rows);
-            if upgrade.is_unknown || (prepare.is_serving && !is_confirmed) {
+            // The real upgrade will compute another initial value than the dry run.
+            let is_unknown = upgrade.is_unknown || stored.is_incomplete(definition);
+            if is_unknown || (prepare.is_serving && !is_confirmed) {
                 batch.put(key(&[STALE_SECTION]), row_value(object, None));
                 continue;
             }

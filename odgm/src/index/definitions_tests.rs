@@ -18,6 +18,9 @@ use crate::index::query::QueryReader;
 use crate::records::{AppliedRecord, Change, LogIdRecord, PurgeClass};
 use crate::testing::{TestDataDir, applied, commit};
 
+#[path = "rules_tests.rs"]
+mod rules;
+
 fn index(name: &str, fields: &[&str]) -> Index {
     Index {
         name: name.into(),

@@ -134,6 +134,9 @@ impl Footprint {
             let elements = old.element_changes(&new, definition).into_iter().flatten();
             let key = |values| (index.number, row_key(values, &[], write.object));
             rows.extend(main.chain(elements).map(key));
+            if new.is_incomplete(definition) {
+                rows.push((index.number, Vec::new()));
+            }
         }
         Ok(Self {
             class: write.class,

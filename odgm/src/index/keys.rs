@@ -15,9 +15,11 @@ use std::ops::Range;
 
 use oprc_types::catalog::Index;
 pub(super) use oprc_types::indexes::value_keys::invert;
-use oprc_types::indexes::value_keys::{BOOL, LIST, NULL, NUMBER, TEXT, TIME, push_value};
-use oprc_types::indexes::{IndexField, words};
-use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX};
+use oprc_types::indexes::value_keys::{
+    BOOL, LIST, NULL, NUMBER, TEXT, TIME, push_prefix, push_value,
+};
+use oprc_types::indexes::{IndexField, search_terms, words};
+use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEX_FIELDS_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::ordered_text::{ESCAPE, ESCAPED_ZERO};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::Condition;
@@ -46,24 +48,13 @@ pub(super) fn section(index: &Index, conditions: &[Condition]) -> u8 {
     position.map_or(MAIN_SECTION, |position| position as u8 + 1)
 }
 
-/// The value that an index sees in the content of a field. Replicas do not parse a large one.
-fn indexed_value<'c>(field: IndexField<'_>, content: Option<&'c [u8]>) -> Scalar<'c> {
-    match content {
-        Some(content) if content.len() <= INDEXED_VALUE_BYTES_MAX => {
-            Scalar::of_field(content, field.pointer())
-        }
-        Some([b'[', ..]) if field.pointer().is_empty() => Scalar::List("[]"),
-        _ => Scalar::Null,
-    }
-}
-
 /// Appends the value of a field to the values of an object, and returns it.
 pub(crate) fn push_field<'c>(
     values: &mut Vec<u8>,
-    field: IndexField<'_>,
+    field: IndexField<'c>,
     content: Option<&'c [u8]>,
 ) -> Scalar<'c> {
-    let scalar = indexed_value(field, content);
+    let scalar = field.value(content);
     let whole = if field.is_words {
         &Scalar::Null
     } else {
@@ -81,24 +72,33 @@ pub(super) fn element_keys(
     value: &Scalar<'_>,
 ) -> Vec<Vec<u8>> {
     if field.is_words {
-        return word_keys(field, content);
+        return word_keys(field, content, value);
     }
     let elements = value.elements();
     let may_hide_list = content.len() > INDEXED_VALUE_BYTES_MAX
         && matches!(content.trim_ascii_start(), [b'[' | b'{', ..]);
-    if may_hide_list || elements.len() > INDEX_ELEMENTS_MAX {
-        return vec![vec![directed(field, LONG_LIST)]];
+    if field.rule.is_none() && (may_hide_list || elements.len() > INDEX_ELEMENTS_MAX) {
+        return vec![long_list_key(field)];
     }
     elements.map(|element| value_key(field, &element)).collect()
 }
 
 /// [`element_keys`] for a field with words.
-fn word_keys(field: IndexField<'_>, content: &[u8]) -> Vec<Vec<u8>> {
-    let Some(beginnings) = words::indexed(content, field.pointer()) else {
-        return vec![vec![directed(field, LONG_LIST)]];
+fn word_keys(field: IndexField<'_>, content: &[u8], value: &Scalar<'_>) -> Vec<Vec<u8>> {
+    let beginnings = match field.rule {
+        Some(_) => search_terms::indexed(value),
+        None => words::indexed(content, field.pointer()),
+    };
+    let Some(beginnings) = beginnings else {
+        return vec![long_list_key(field)];
     };
     let key = |beginning: String| value_key(field, &Scalar::Text(beginning.into()));
     beginnings.into_iter().map(key).collect()
+}
+
+/// What the only row of a list has, if the list is too long for a row for each element.
+pub(super) fn long_list_key(field: IndexField<'_>) -> Vec<u8> {
+    vec![directed(field, LONG_LIST)]
 }
 
 /// A value as the rows have it in this field.
@@ -163,6 +163,35 @@ pub(super) fn is_about_elements(condition: &Condition) -> bool {
     matches!(condition.operator(), Has | Search)
 }
 
+/// The bit in [`crate::records::StoredIndex::list_bits`] for the rows of expiring fields.
+pub(super) const EXPIRY_BIT: u32 = 1 << (2 * INDEX_FIELDS_MAX);
+/// The same for the marks of objects that lack a computed field.
+pub(super) const INCOMPLETE_BIT: u32 = EXPIRY_BIT << 1;
+
+/// The bit for a single value that can be compared, in the field at `position`.
+fn single_value_bit(position: usize) -> u32 {
+    INCOMPLETE_BIT << (1 + position)
+}
+
+/// The first condition that compares a single value with a field which has only ever had lists,
+/// according to the `list_bits` of an index with rules. The condition's author probably means
+/// `has`. Among other values, a list merely does not match, so it cannot fail anybody's query.
+pub(super) fn condition_on_lists<'c>(
+    index: &Index,
+    conditions: &'c [Condition],
+    list_bits: u32,
+) -> Option<&'c Condition> {
+    let mut fields = index.parsed_fields().enumerate();
+    fields.find_map(|(position, field)| {
+        let list = list_bit(position, LIST);
+        field
+            .rule
+            .filter(|_| list_bits & (list | single_value_bit(position)) == list)?;
+        let mut of_field = conditions.iter().filter(|it| it.field == field.path);
+        of_field.find(|condition| needs_single_value(condition))
+    })
+}
+
 /// The bit of a kind of list in the field at `position`, in
 /// [`crate::records::StoredIndex::list_bits`].
 fn list_bit(position: usize, kind: u8) -> u32 {
@@ -184,12 +213,18 @@ pub(super) fn list_bits(
             0
         }
     };
-    bit(whole, LIST) | elements.first().map_or(0, |first| bit(first, LONG_LIST))
+    let kind = whole.first().map(|byte| directed(field, *byte));
+    let single = match (field.rule, kind) {
+        (Some(_), Some(BOOL | NUMBER | TEXT | TIME)) => single_value_bit(position),
+        _ => 0,
+    };
+    single | bit(whole, LIST) | elements.first().map_or(0, |first| bit(first, LONG_LIST))
 }
 
 /// The rows that do not tell whether their objects meet the conditions: those of long lists for
-/// `has`, and those of all lists for a condition that [`needs_single_value`]. The arguments are
-/// those of [`matching_rows`]. Each range comes with its [`list_bit`], without which it is empty.
+/// `has`, and in an index without rules those of all lists for a condition that
+/// [`needs_single_value`]. The arguments are those of [`matching_rows`]. Each range comes with its
+/// [`list_bit`], without which it is empty.
 pub(super) fn undecided_rows(
     mut rows: Vec<u8>,
     index: &Index,
@@ -211,7 +246,7 @@ pub(super) fn undecided_rows(
         };
         if first.operator() == Has {
             ranges.push(marked(LONG_LIST));
-        } else if of_field().any(needs_single_value) {
+        } else if field.rule.is_none() && of_field().any(needs_single_value) {
             ranges.push(marked(LIST));
         }
         push_directed(&mut rows, field, &first.scalar());
@@ -287,31 +322,35 @@ pub(super) fn matching_ranges(
     ranges
 }
 
-/// Whether the value of a condition's field meets the condition, exactly as in an index.
-pub(super) fn meets_condition(condition: &Condition, value: Option<&[u8]>) -> bool {
-    let field = field_of(condition);
-    if condition.operator() == Has {
-        let wanted = value_key(field, &condition.scalar());
-        let list = Scalar::of_field(value.unwrap_or_default(), field.pointer());
-        return list
-            .elements()
-            .any(|element| value_key(field, &element) == wanted);
-    }
-    if condition.operator() == Search {
-        let text = Scalar::of_field(value.unwrap_or_default(), field.pointer());
-        return words::has_all(&words::of_value(&text), words::of_search(&condition.value));
-    }
-    let mut row = vec![0]; // stands for the prefix of an index's rows
-    let matching = range(&row, field, condition);
-    push_field(&mut row, field, value);
-    matching.contains(&row) != (condition.operator() == NotEqual)
-}
-
-/// The field that a condition compares.
-pub(super) fn field_of(condition: &Condition) -> IndexField<'_> {
-    IndexField {
-        is_time: condition.is_time,
-        ..IndexField::ascending(&condition.field)
+/// Whether the `content` of a condition's field meets the condition, exactly as in an index.
+pub(super) fn meets_condition(
+    field: IndexField<'_>,
+    condition: &Condition,
+    content: Option<&[u8]>,
+) -> bool {
+    let whole = || match field.rule {
+        Some(_) => field.value(content),
+        None => Scalar::of_field(content.unwrap_or_default(), field.pointer()),
+    };
+    match condition.operator() {
+        Has => {
+            let wanted = value_key(field, &condition.scalar());
+            let mut elements = whole().elements();
+            elements.any(|element| value_key(field, &element) == wanted)
+        }
+        Search if field.rule.is_some() => {
+            search_terms::Search::parse(&condition.value).matches(&whole())
+        }
+        Search => words::has_all(
+            &words::of_value(&whole()),
+            words::of_search(&condition.value),
+        ),
+        operator => {
+            let mut row = vec![0]; // stands for the prefix of an index's rows
+            let matching = range(&row, field, condition);
+            push_field(&mut row, field, content);
+            matching.contains(&row) != (operator == NotEqual)
+        }
     }
 }
 
@@ -330,9 +369,7 @@ fn intersection(left: Range<Vec<u8>>, right: Range<Vec<u8>>) -> Range<Vec<u8>> {
 fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec<u8>> {
     let mut value = Vec::new();
     if condition.operator() == Prefix {
-        value.push(TEXT);
-        push_text(&mut value, &condition.value);
-        value.truncate(value.len() - 2); // without the end of the text
+        push_prefix(&mut value, field, &condition.value);
     } else {
         push_value(&mut value, field, &condition.scalar());
     }

@@ -143,8 +143,9 @@ proptest! {
 
     #[test]
     fn value_meets_a_condition_like_its_row(value in value(), condition in condition("a")) {
-        prop_assert_eq!(meets_condition(&condition, Some(value.as_bytes())), meets(&value, &condition));
-        prop_assert_eq!(meets_condition(&condition, None), meets("null", &condition));
+        let field = IndexField { is_time: condition.is_time, ..IndexField::ascending(&condition.field) };
+        prop_assert_eq!(meets_condition(field, &condition, Some(value.as_bytes())), meets(&value, &condition));
+        prop_assert_eq!(meets_condition(field, &condition, None), meets("null", &condition));
     }
 
     #[test]

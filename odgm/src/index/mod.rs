@@ -13,12 +13,14 @@
 //! The beginnings of the words of a text have rows like the elements of a list. A [`search`] finds
 //! the objects that the rows of all its words have in common.
 //!
-//! Objects that are not upgraded to the state version of an index have [`outdated_rows`].
+//! Objects that are not upgraded to the state version of an index have [`outdated_rows`], and
+//! objects with fields that expire have [`expiry_rows`].
 //!
 //! A query in a transaction also sees its [`own_writes`], and reports its [`extent`] for the
 //! validation. A [`unique`] index has the same rows as any other index.
 
 mod definitions;
+mod expiry_rows;
 pub(crate) mod extent;
 pub(crate) mod keys;
 mod outdated_rows;

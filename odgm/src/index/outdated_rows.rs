@@ -9,6 +9,9 @@
 //! either -> ordinary     it is upgraded
 //! ```
 //!
+//! An object that lacks an indexed field with a computed initial value is stale too, until an
+//! upgrade stores that value.
+//!
 //! A stale object has only a mark, and no query is answered while there is one. A prepared object
 //! has rows like any other, and a record that lists them. Its rows have no version, so a page reads
 //! the object, and then finds that it needs the upgrade.

@@ -70,6 +70,8 @@ pub(super) struct QueriedObject<'a> {
     /// `None` if the write creates the object.
     head: Option<Head>,
     write: Option<&'a PendingWrite>,
+    /// Fields that have expired at this time are absent.
+    now_ms: u64,
 }
 
 impl<'a> QueriedObject<'a> {
@@ -79,6 +81,7 @@ impl<'a> QueriedObject<'a> {
         own: &'a OwnWrites,
         class: ClassId,
         id: &str,
+        now_ms: u64,
     ) -> Result<Self, OdgmError> {
         let write = own.get(id);
         let id = ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
@@ -96,6 +99,7 @@ impl<'a> QueriedObject<'a> {
             id,
             head,
             write,
+            now_ms,
         })
     }
 
@@ -104,8 +108,16 @@ impl<'a> QueriedObject<'a> {
         self.head.map_or_else(Tag::default, |head| head.tag)
     }
 
-    /// The value of a field, even if it has expired.
+    /// The value of a field. `None` if it has expired.
     pub(super) fn value(&self, key: &str) -> Result<Option<Bytes>, OdgmError> {
+        match self.time_left_ms([key])? {
+            Some(0) => Ok(None),
+            _ => self.stored_value(key),
+        }
+    }
+
+    /// The value of a field, even if it has expired.
+    pub(super) fn stored_value(&self, key: &str) -> Result<Option<Bytes>, OdgmError> {
         match (self.write, &self.head) {
             (Some(write), _) if !write.keeps(key) => Ok(write.written(key)),
             (_, Some(head)) => self.reader.value(self.class, &self.id, head, key),
@@ -113,8 +125,35 @@ impl<'a> QueriedObject<'a> {
         }
     }
 
+    /// The milliseconds until the first of these fields expires. 0 if one has expired: the stored
+    /// rows of the object have its old value until the field is deleted.
+    pub(super) fn time_left_ms<'k>(
+        &self,
+        keys: impl IntoIterator<Item = &'k str>,
+    ) -> Result<Option<u64>, OdgmError> {
+        keys.into_iter().try_fold(None, |first, key| {
+            let left_ms = self.expiry_ms(key)?;
+            let left_ms = left_ms.map(|at_ms| at_ms.saturating_sub(self.now_ms));
+            Ok(left_ms.into_iter().chain(first).min())
+        })
+    }
+
+    /// Whether the object needs an upgrade because one of these fields is missing, whose initial
+    /// values are computed. A transaction's own objects wait for its commit.
+    pub(super) fn lacks_any<'k>(
+        &self,
+        computed: impl IntoIterator<Item = &'k str>,
+    ) -> Result<bool, OdgmError> {
+        for key in computed.into_iter().filter(|_| self.write.is_none()) {
+            if self.value(key)?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// When a field expires, in milliseconds since the Unix epoch.
-    pub(super) fn expiry_ms(&self, key: &str) -> Result<Option<u64>, OdgmError> {
+    fn expiry_ms(&self, key: &str) -> Result<Option<u64>, OdgmError> {
         match &self.head {
             Some(head) if self.write.is_none_or(|write| write.keeps(key)) => {
                 self.reader.field_time(self.class, &self.id, head, key)

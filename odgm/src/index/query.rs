@@ -2,8 +2,8 @@
 //! database.
 //!
 //! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its
-//! fields, or if its row has no version, because a field of such an object may have expired. A
-//! count does the same.
+//! fields, or if its row has no version. A count reads an object only if a field may have expired.
+//! Both also read the candidates of a search that their rows cannot decide.
 
 use std::iter::once;
 use std::sync::{Arc, OnceLock};
@@ -11,13 +11,17 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
-use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SEARCH_ROWS_MAX};
+use oprc_types::indexes::IndexField;
+use oprc_types::indexes::search_terms::Search;
+use oprc_types::limits::{
+    COUNT_STEP_MAX, KIB, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SEARCH_ROWS_MAX,
+};
 use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::extent::Span;
-use super::keys::field_of;
 use super::own_writes::{OwnWrites, PendingWrite, QueriedObject};
-use super::query_rows::{QueriedPartition, RowMerge, check_none_outdated, parse_row};
+use super::query_rows::{QueriedPartition, Row, RowMerge, check_none_outdated, parse_row};
+use super::search::inexact_searches;
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
@@ -30,6 +34,11 @@ use crate::storage::read_meter::{self, LOOKUP_BYTES, read_within};
 const SEEK_BYTES: u64 = LOOKUP_BYTES as u64 + 64;
 /// The rows that a search compares in a few milliseconds.
 const SHORT_SEARCH_ROWS_MAX: u64 = 3_000;
+/// The bytes of a position beyond this length count for the size of a page.
+const USUAL_POSITION_BYTES: usize = KIB;
+
+/// See [`inexact_searches`].
+type InexactSearches<'i> = [(IndexField<'i>, Search)];
 
 /// Answers queries for a class from one snapshot of some partitions; see
 /// [`crate::Partition::query_reader`]. Drop it soon: deleted data stays on the disk while it
@@ -38,8 +47,6 @@ pub struct QueryReader {
     snapshot: Arc<DatabaseSnapshot>,
     pub(super) class: ClassId,
     pub(super) partitions: Vec<QueriedPartition>,
-    /// Fields that have expired at this time are absent.
-    now_ms: u64,
     /// What the query has searched, once it has a result.
     span: OnceLock<Span>,
 }
@@ -65,13 +72,13 @@ impl QueryReader {
                 reader: Reader::in_snapshot(snapshot.clone(), space),
                 indexes: indexes.filter(is_kept),
                 own: OwnWrites::new(),
+                now_ms: 0,
             });
         }
         Self {
             snapshot,
             class,
             partitions,
-            now_ms: 0,
             span: OnceLock::new(),
         }
     }
@@ -89,6 +96,7 @@ impl QueryReader {
             reader: Reader::in_snapshot(snapshot.clone(), state.space()),
             indexes: state.indexes(class).ok(),
             own: OwnWrites::new(),
+            now_ms: 0,
         };
         let states = once(first).chain(others.iter().copied());
         let mut partitions: Vec<_> = states.map(queried).collect();
@@ -101,7 +109,6 @@ impl QueryReader {
             snapshot,
             class,
             partitions,
-            now_ms: 0,
             span: OnceLock::new(),
         }
     }
@@ -121,8 +128,11 @@ impl QueryReader {
     }
 
     /// Hides the fields that have expired at `now_ms`, in milliseconds since the Unix epoch.
-    pub(crate) fn at(self, now_ms: u64) -> Self {
-        Self { now_ms, ..self }
+    pub(crate) fn at(mut self, now_ms: u64) -> Self {
+        for partition in &mut self.partitions {
+            partition.now_ms = now_ms;
+        }
+        self
     }
 
     /// Whether it reads the partition with this number.
@@ -188,6 +198,7 @@ impl QueryReader {
             return Ok(None);
         };
         let value_bytes_max = PAGE_BYTES_MAX.min(self.partitions.len() * QUERY_VALUES_BYTES_MAX);
+        let searches = inexact_searches(&query.index, &query.conditions);
         let mut page = Vec::new();
         let mut value_bytes = 0;
         let mut objects_read = 0;
@@ -205,20 +216,23 @@ impl QueryReader {
                 position: Bytes::copy_from_slice(&row.position),
                 ..QueryMatch::default()
             };
-            if tag.is_some() && query.fields.is_empty() {
+            value_bytes += row.position.len().saturating_sub(USUAL_POSITION_BYTES);
+            if tag.is_some() && query.fields.is_empty() && searches.is_empty() {
                 page.push(found);
                 rows.advance()?;
                 continue;
             }
 
             objects_read += 1;
-            let object = self.object(row.partition, id)?;
+            let object = self.partitions[row.partition].object(class, id)?;
             found.object.tag = object.tag();
-            found.expires_in_ms = self.time_left_ms(&object, compared_keys(query))?;
-            if object.is_outdated_in(&query.index)? {
+            let left_ms = object.time_left_ms(compared_keys(query))?;
+            found.expires_in_ms = left_ms.filter(|left_ms| *left_ms > 0);
+            let computed = query.computed_fields.iter().map(String::as_str);
+            if object.is_outdated_in(&query.index)? || object.lacks_any(computed)? {
                 outdated.push(object.id);
-            } else if found.expires_in_ms != Some(0) {
-                value_bytes += self.add_fields(&mut found, &object, &query.fields)?;
+            } else if is_match(row, &object, left_ms, &searches)? {
+                value_bytes += add_fields(&mut found, &object, &query.fields)?;
                 page.push(found);
             }
             rows.advance()?;
@@ -226,7 +240,7 @@ impl QueryReader {
 
         self.record(&rows, objects_read);
         check_none_outdated(outdated)?;
-        self.end(&rows, query);
+        self.end(&rows, query, &searches);
         Ok(Some((page, rows.first().is_some())))
     }
 
@@ -245,17 +259,25 @@ impl QueryReader {
         let mut count: u64 = 0;
         let mut last = Vec::new();
         let mut objects_read = 0;
-        while count < limit
+        let searches = inexact_searches(&query.index, &query.conditions);
+        let mut outdated = Vec::new();
+        while count + (outdated.len() as u64) < limit
             && let Some(row) = rows.first()
         {
             let (id, tag) = parse_row(&row.object)?;
-            let mut left_ms = None;
-            if tag.is_none() && !query.conditions.is_empty() {
+            let may_expire = tag.is_none() && rows.has_expiry() && !query.conditions.is_empty();
+            if may_expire || !searches.is_empty() {
                 objects_read += 1;
-                let object = self.object(row.partition, id)?;
-                left_ms = self.time_left_ms(&object, compared_keys(query))?;
+                let object = self.partitions[row.partition].object(self.class, id)?;
+                let left_ms = object.time_left_ms(compared_keys(query))?;
+                if !searches.is_empty() && object.is_outdated_in(&query.index)? {
+                    outdated.push(object.id);
+                } else {
+                    count += u64::from(is_match(row, &object, left_ms, &searches)?);
+                }
+            } else {
+                count += 1;
             }
-            count += u64::from(left_ms != Some(0));
             last.clone_from(&row.position);
             rows.advance()?;
         }
@@ -263,57 +285,24 @@ impl QueryReader {
             last.clear();
         }
         self.record(&rows, objects_read);
-        self.end(&rows, query);
+        check_none_outdated(outdated)?;
+        self.end(&rows, query, &searches);
         Ok(Some((count, last.into())))
     }
 
-    fn object(&self, partition: usize, id: &str) -> Result<QueriedObject<'_>, OdgmError> {
-        let QueriedPartition { reader, own, .. } = &self.partitions[partition];
-        QueriedObject::read(reader, own, self.class, id)
-    }
-
-    /// The milliseconds until the first of these fields expires. 0 if one has expired: the rows of
-    /// the object have its old value until the field is deleted.
-    pub(super) fn time_left_ms<'k>(
-        &self,
-        object: &QueriedObject<'_>,
-        mut keys: impl Iterator<Item = &'k str>,
-    ) -> Result<Option<u64>, OdgmError> {
-        keys.try_fold(None, |first, key| {
-            let left_ms = object.expiry_ms(key)?;
-            let left_ms = left_ms.map(|at_ms| at_ms.saturating_sub(self.now_ms));
-            Ok(left_ms.into_iter().chain(first).min())
-        })
-    }
-
-    /// Adds the fields with these `keys` to a match. Returns the size of the values that it has
-    /// read.
-    fn add_fields(
-        &self,
-        found: &mut QueryMatch,
-        object: &QueriedObject<'_>,
-        keys: &[String],
-    ) -> Result<usize, OdgmError> {
-        let mut read_bytes = 0;
-        for key in keys {
-            let Some(value) = object.value(key)? else {
-                continue;
-            };
-            read_bytes += value.len();
-            let left_ms = self.time_left_ms(object, once(key.as_str()))?;
-            if left_ms != Some(0) {
-                found.expires_in_ms = left_ms.into_iter().chain(found.expires_in_ms).min();
-                let key = key.clone();
-                found.fields.push(Field { key, value });
-            }
-        }
-        Ok(read_bytes)
-    }
-
-    fn end(&self, rows: &RowMerge<'_>, query: &QueryObjects) {
+    fn end(&self, rows: &RowMerge<'_>, query: &QueryObjects, searches: &InexactSearches<'_>) {
         // A search that exceeds its budget is repeated with this reader, and has the same result.
         if read_meter::check().is_ok() {
-            self.span.get_or_init(|| rows.span(&query.index));
+            // A candidate can begin or cease to match while it keeps its rows.
+            let is_in_rows = searches.is_empty();
+            let span = || {
+                if is_in_rows {
+                    rows.span(&query.index)
+                } else {
+                    Span::Class
+                }
+            };
+            self.span.get_or_init(span);
         }
     }
 
@@ -332,5 +321,52 @@ impl QueryReader {
 
 /// The keys of the fields that the conditions of a query compare.
 fn compared_keys(query: &QueryObjects) -> impl Iterator<Item = &str> {
-    query.conditions.iter().map(|it| field_of(it).key())
+    let fields = query
+        .conditions
+        .iter()
+        .map(|it| IndexField::ascending(&it.field));
+    fields.map(IndexField::key)
+}
+
+/// Whether the object of a row belongs to the result. `left_ms` is the time until the first of its
+/// compared fields expires.
+fn is_match(
+    row: &Row,
+    object: &QueriedObject<'_>,
+    left_ms: Option<u64>,
+    searches: &InexactSearches<'_>,
+) -> Result<bool, OdgmError> {
+    if row.is_computed {
+        return Ok(true);
+    }
+    for (field, search) in searches {
+        let content = object.value(field.key())?;
+        read_meter::count(content.as_deref().map_or(0, <[u8]>::len));
+        if !search.matches(&field.value(content.as_deref())) {
+            return Ok(false);
+        }
+    }
+    Ok(left_ms != Some(0))
+}
+
+/// Adds the fields with these `keys` to a match. Returns the size of their values.
+fn add_fields(
+    found: &mut QueryMatch,
+    object: &QueriedObject<'_>,
+    keys: &[String],
+) -> Result<usize, OdgmError> {
+    let mut read_bytes = 0;
+    for key in keys {
+        let left_ms = object.time_left_ms([key.as_str()])?;
+        if left_ms == Some(0) {
+            continue;
+        }
+        if let Some(value) = object.stored_value(key)? {
+            read_bytes += value.len();
+            found.expires_in_ms = left_ms.into_iter().chain(found.expires_in_ms).min();
+            let key = key.clone();
+            found.fields.push(Field { key, value });
+        }
+    }
+    Ok(read_bytes)
 }

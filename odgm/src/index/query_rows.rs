@@ -16,17 +16,17 @@ use std::sync::Arc;
 use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
-use oprc_types::limits::{
-    INDEX_BEGINNINGS_MAX, INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX, SCAN_BYTES_MAX,
-    SCAN_OBJECTS_MAX,
-};
+use oprc_types::indexes::IndexField;
+use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::{Condition, QueryObjects, Tag};
 
+use super::expiry_rows::expired_objects;
 use super::extent::Span;
 use super::keys::{
-    all_with, invert, is_about_elements, matching_ranges, meets_condition, needs_single_value,
-    push_field, row_key, section, undecided_rows, value_key,
+    EXPIRY_BIT, INCOMPLETE_BIT, all_with, condition_on_lists, invert, is_about_elements,
+    matching_ranges, meets_condition, needs_single_value, push_field, row_key, section,
+    undecided_rows, value_key,
 };
 use super::outdated_rows::STALE_SECTION;
 use super::own_writes::{OwnWrites, QueriedObject};
@@ -47,9 +47,29 @@ pub(super) struct QueriedPartition {
     /// The indexes of the class in the snapshot, if they are known without a read.
     pub(super) indexes: Option<Arc<ClassIndexes>>,
     pub(super) own: OwnWrites,
+    /// Fields that have expired at this time are absent.
+    pub(super) now_ms: u64,
+}
+
+/// Where the stored rows of an index do not tell the result of a query.
+#[derive(Default)]
+struct Exceptions {
+    /// The result depends on objects that have no row in the ranges of the query.
+    has_undecided: bool,
+    /// A stored row can have a value that has expired.
+    has_expiry: bool,
+    /// The [`StoredIndex::list_bits`] of all partitions together.
+    list_bits: u32,
+    /// The objects whose stored rows are replaced by computed rows, because a field has expired.
+    expired: BTreeSet<String>,
 }
 
 impl QueriedPartition {
+    /// Reads an object that has a row or a write.
+    pub(super) fn object(&self, class: ClassId, id: &str) -> Result<QueriedObject<'_>, OdgmError> {
+        QueriedObject::read(&self.reader, &self.own, class, id, self.now_ms)
+    }
+
     /// The rows that a query finds in its index. `None` if the partition does not have the whole
     /// index.
     fn index_rows(
@@ -57,10 +77,10 @@ impl QueriedPartition {
         class: ClassId,
         query: &QueryObjects,
         wanted: &IndexRanges,
-        has_undecided: &mut bool,
+        exceptions: &mut Exceptions,
     ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
         let index = self.built_index(class, &query.index)?;
-        let rows = index.map(|index| self.rows_in(class, query, &index, wanted, has_undecided));
+        let rows = index.map(|index| self.rows_in(class, query, &index, wanted, exceptions));
         rows.transpose()
     }
 
@@ -88,10 +108,13 @@ impl QueriedPartition {
     /// # Errors
     /// [`OdgmError::Outdated`] with some of the stale objects.
     pub(super) fn check_none_stale(&self, class: ClassId, index: &Index) -> Result<(), OdgmError> {
-        if index.state_version == 0 {
+        let has_versions = index.state_version != 0;
+        if !has_versions && !index.has_computed_field() {
             return Ok(());
         }
-        let Some(index) = self.built_index(class, index)? else {
+        let index = self.built_index(class, index)?;
+        let Some(index) = index.filter(|it| has_versions || it.list_bits & INCOMPLETE_BIT != 0)
+        else {
             return Ok(());
         };
         let mut section = self.reader.space().index_rows_prefix(class, index.number);
@@ -135,6 +158,8 @@ pub(super) struct Row {
     pub(crate) partition: usize,
     /// The position of the row's range in the merge.
     range: usize,
+    /// The row is not stored, so it has the current values of the object.
+    pub(super) is_computed: bool,
 }
 
 /// Merges the rows of several partitions.
@@ -147,6 +172,7 @@ pub(super) struct RowMerge<'r> {
     partitions: &'r [QueriedPartition],
     /// `None` if the result also depends on objects that have no row in these ranges.
     wanted: Option<IndexRanges>,
+    exceptions: Exceptions,
     is_reversed: bool,
     rows_read: u64,
 }
@@ -178,7 +204,7 @@ struct IndexRanges {
 impl IndexRanges {
     fn of(query: &QueryObjects) -> Self {
         let index = &query.index;
-        let lists = row_lists(&query.conditions);
+        let lists = row_lists(&query.index, &query.conditions);
         let undecided = lists
             .iter()
             .flat_map(|list| undecided_rows(vec![section(index, list)], index, list));
@@ -212,10 +238,10 @@ impl<'r> RowMerge<'r> {
         let in_index = (!query.is_scan).then(|| IndexRanges::of(query));
         let mut ranges = Vec::with_capacity(partitions.len());
         let mut current = BinaryHeap::with_capacity(partitions.len());
-        let mut has_undecided = false;
+        let mut exceptions = Exceptions::default();
         for (partition, queried) in partitions.iter().enumerate() {
             let rows = match &in_index {
-                Some(wanted) => queried.index_rows(class, query, wanted, &mut has_undecided)?,
+                Some(wanted) => queried.index_rows(class, query, wanted, &mut exceptions)?,
                 None => queried.scan_rows(class, query)?.map(|rows| vec![rows]),
             };
             let Some(rows) = rows else { return Ok(None) };
@@ -223,20 +249,31 @@ impl<'r> RowMerge<'r> {
                 let mut row = Row {
                     partition,
                     range: ranges.len(),
+                    is_computed: matches!(rows, PartitionRows::Computed(_)),
                     ..Row::default()
                 };
-                if rows.read_next(&mut row, &queried.own, query.is_reversed)? {
+                if rows.read_next(
+                    &mut row,
+                    &queried.own,
+                    &exceptions.expired,
+                    query.is_reversed,
+                )? {
                     current.push(Reverse(row));
                 }
                 ranges.push(rows);
             }
+        }
+        let (index, conditions) = (&query.index, &query.conditions);
+        if let Some(condition) = condition_on_lists(index, conditions, exceptions.list_bits) {
+            return Err(OdgmError::Query(condition.compares_list(&condition.field)));
         }
         Ok(Some(Self {
             ranges,
             rows_read: current.len() as u64,
             current,
             partitions,
-            wanted: in_index.filter(|_| !has_undecided),
+            wanted: in_index.filter(|_| !exceptions.has_undecided),
+            exceptions,
             is_reversed: query.is_reversed,
         }))
     }
@@ -246,6 +283,11 @@ impl<'r> RowMerge<'r> {
         self.current.peek().map(|Reverse(row)| row)
     }
 
+    /// Whether a stored row can have a value that has expired.
+    pub(super) fn has_expiry(&self) -> bool {
+        self.exceptions.has_expiry
+    }
+
     /// Removes the first row.
     pub(super) fn advance(&mut self) -> Result<(), OdgmError> {
         let Some(mut first) = self.current.peek_mut() else {
@@ -253,7 +295,12 @@ impl<'r> RowMerge<'r> {
         };
         let rows = &mut self.ranges[first.0.range];
         let own = &self.partitions[first.0.partition].own;
-        if rows.read_next(&mut first.0, own, self.is_reversed)? {
+        if rows.read_next(
+            &mut first.0,
+            own,
+            &self.exceptions.expired,
+            self.is_reversed,
+        )? {
             self.rows_read += 1;
         } else {
             PeekMut::pop(first);
@@ -297,16 +344,20 @@ impl<'r> RowMerge<'r> {
 
 impl PartitionRows<'_> {
     /// Reads the next row into the buffers of `row`, and skips the stored rows of the objects in
-    /// `own`. Returns `false` after the last row.
+    /// `own` and in `expired`. Returns `false` after the last row.
     fn read_next(
         &mut self,
         row: &mut Row,
         own: &OwnWrites,
+        expired: &BTreeSet<String>,
         is_reversed: bool,
     ) -> Result<bool, OdgmError> {
         while self.read_any(row, is_reversed)? {
-            let is_visible = own.is_empty() || matches!(self, Self::Computed(_));
-            if is_visible || !own.contains_key(parse_row(&row.object)?.0) {
+            if row.is_computed || (own.is_empty() && expired.is_empty()) {
+                return Ok(true);
+            }
+            let (id, _) = parse_row(&row.object)?;
+            if !own.contains_key(id) && !expired.contains(id) {
                 return Ok(true);
             }
         }
@@ -351,7 +402,7 @@ impl QueriedPartition {
         query: &QueryObjects,
         index: &StoredIndex,
         wanted: &IndexRanges,
-        has_undecided: &mut bool,
+        exceptions: &mut Exceptions,
     ) -> Result<Vec<PartitionRows<'_>>, OdgmError> {
         let state = self.reader.scan_source();
         let prefix = self.reader.space().index_rows_prefix(class, index.number);
@@ -362,8 +413,18 @@ impl QueriedPartition {
             .iter()
             .filter(|(bit, _)| index.list_bits & bit != 0);
         let undecided = undecided_objects(undecided.map(|(_, range)| stored(range)))?;
-        *has_undecided |= !undecided.is_empty();
-        let computed = self.rows_outside_index(class, query, undecided)?;
+        let mut replaced = BTreeSet::from_iter(self.own.keys().cloned());
+        let has_expiry_rows = index.list_bits & EXPIRY_BIT != 0;
+        if has_expiry_rows {
+            let expired = expired_objects(state, &prefix, query, self.now_ms)?;
+            exceptions.has_undecided |= !expired.is_empty();
+            exceptions.expired.extend(expired.iter().cloned());
+            replaced.extend(expired);
+        }
+        exceptions.has_expiry |= has_expiry_rows || !query.index.has_rules();
+        exceptions.has_undecided |= !undecided.is_empty();
+        exceptions.list_bits |= index.list_bits;
+        let computed = self.rows_outside_index(class, query, undecided, replaced)?;
 
         let prefix_bytes = prefix.len() + 1; // with the section
         let directed = |range: &Range<Vec<u8>>| match stored(range) {
@@ -383,27 +444,40 @@ impl QueriedPartition {
             let rows = Intersection::new(once(list(first, range)).chain(others).collect());
             PartitionRows::Common { rows, prefix_bytes }
         });
-        Ok(ranges.chain(computed).collect())
+        Ok(ranges.chain(computed.into_iter().flatten()).collect())
     }
 
-    /// Computes the rows that a query finds among the `objects` of its [`undecided_rows`], and
-    /// among the objects with uncommitted writes. `None` if there are no such objects.
+    /// Computes the rows that a query finds among the objects of its [`undecided_rows`], and among
+    /// the objects whose stored rows are `replaced`: those with uncommitted writes or expired fields.
     fn rows_outside_index(
         &self,
         class: ClassId,
         query: &QueryObjects,
-        mut objects: BTreeSet<String>,
-    ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let is_complete = objects.len() <= SCAN_OBJECTS_MAX;
-        objects.retain(|id| !self.own.contains_key(id));
-        objects.extend(self.written_objects());
-        if objects.is_empty() {
-            return Ok(None);
-        }
-        match self.compute_rows(class, query, objects)? {
-            Some(rows) if is_complete => Ok(Some(rows)),
-            _ => Err(too_many_long_lists(query)),
-        }
+        mut undecided: BTreeSet<String>,
+        mut replaced: BTreeSet<String>,
+    ) -> Result<[Option<PartitionRows<'_>>; 2], OdgmError> {
+        let is_complete = undecided.len() <= SCAN_OBJECTS_MAX;
+        undecided.retain(|id| !replaced.contains(id));
+        replaced.retain(|id| {
+            self.own
+                .get(id)
+                .is_none_or(|it| it.change != Change::Delete)
+        });
+
+        let compute = |objects: BTreeSet<String>, bytes_max| {
+            if objects.is_empty() {
+                return Ok(None);
+            }
+            match self.compute_rows(class, query, objects, bytes_max)? {
+                Some(rows) if is_complete => Ok(Some(rows)),
+                _ => Err(too_many_long_lists(query)),
+            }
+        };
+        // The limits of a transaction and of `expired_objects` bound the replaced objects.
+        Ok([
+            compute(undecided, SCAN_BYTES_MAX)?,
+            compute(replaced, usize::MAX)?,
+        ])
     }
 
     /// Computes the rows that a query finds from all objects of the class, in the order of the
@@ -422,10 +496,12 @@ impl QueriedPartition {
         }
         let stored = objects.into_iter().map(|entry| entry.id);
         let unwritten = stored.filter(|id| !self.own.contains_key(id));
-        self.compute_rows(class, query, unwritten.chain(self.written_objects()))
+        let objects = unwritten.chain(self.written_objects());
+        self.compute_rows(class, query, objects, SCAN_BYTES_MAX)
     }
 
-    /// Computes the rows that a query finds among these objects. `None` beyond [`SCAN_BYTES_MAX`].
+    /// Computes the rows that a query finds among these objects. `None` if their compared fields
+    /// have more than `bytes_max`.
     ///
     /// # Errors
     /// [`OdgmError::Query`] if a condition compares a whole list; [`OdgmError::Outdated`].
@@ -434,15 +510,19 @@ impl QueriedPartition {
         class: ClassId,
         query: &QueryObjects,
         objects: impl IntoIterator<Item = String>,
+        bytes_max: usize,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let first_list = row_lists(&query.conditions).swap_remove(0);
+        let first_list = row_lists(&query.index, &query.conditions).swap_remove(0);
         let ranges = remaining_rows(SCAN_PREFIX, query, &first_list);
         let mut rows = Vec::new();
         let mut read_bytes = 0;
         let mut outdated = Vec::new();
         'objects: for object in objects {
-            let queried = QueriedObject::read(&self.reader, &self.own, class, &object)?;
-            if queried.is_outdated_in(&query.index)? {
+            let queried = self.object(class, &object)?;
+            let computed = query.index.parsed_fields().filter(|it| it.is_computed());
+            if queried.is_outdated_in(&query.index)?
+                || queried.lacks_any(computed.map(IndexField::key))?
+            {
                 outdated.push(queried.id);
                 continue;
             }
@@ -450,7 +530,7 @@ impl QueriedPartition {
             for field in query.index.parsed_fields() {
                 let value = queried.value(field.key())?;
                 read_bytes += value.as_deref().map_or(0, <[u8]>::len);
-                if read_bytes > SCAN_BYTES_MAX {
+                if read_bytes > bytes_max {
                     return Ok(None);
                 }
 
@@ -458,7 +538,7 @@ impl QueriedPartition {
                 let mut pairs = query.conditions.iter().zip(&*first_list);
                 let wanted = pairs.find(|(it, _)| it.field == field.path && is_about_elements(it));
                 if let Some((condition, in_row)) = wanted {
-                    if !meets_condition(condition, value.as_deref()) {
+                    if !meets_condition(field, condition, value.as_deref()) {
                         continue 'objects;
                     }
                     values.extend(value_key(field, &in_row.scalar()));
@@ -466,7 +546,9 @@ impl QueriedPartition {
                 }
 
                 let scalar = push_field(&mut values, field, value.as_deref());
+                // With an index, one object's list must not fail the queries of all callers.
                 if matches!(scalar, Scalar::List(_))
+                    && (query.is_scan || field.rule.is_none())
                     && let Some(condition) = conditions().find(|it| needs_single_value(it))
                 {
                     let subject = format!("{} of {}/{object}", field.path, query.class);
@@ -509,7 +591,8 @@ fn check_position(query: &QueryObjects) -> Result<(), OdgmError> {
         return Ok(());
     }
     // without the section
-    let mut head = head_of(&query.index, &row_lists(&query.conditions)[0]).split_off(1);
+    let mut head =
+        head_of(&query.index, &row_lists(&query.index, &query.conditions)[0]).split_off(1);
     if query.is_reversed {
         invert(&mut head);
     }
@@ -523,17 +606,15 @@ fn check_position(query: &QueryObjects) -> Result<(), OdgmError> {
 }
 
 fn too_many_long_lists(query: &QueryObjects) -> OdgmError {
-    let (values, hint) = if query.is_search() {
-        let hint = format!(
-            "keep searched texts within {INDEXED_VALUE_BYTES_MAX} bytes and \
-             {INDEX_BEGINNINGS_MAX} distinct prefixes of words, or make each part an object"
-        );
-        ("texts or lists", hint)
+    let values = if query.is_search() {
+        "texts or lists"
     } else {
-        let hint = format!(
-            "keep lists within {INDEX_ELEMENTS_MAX} elements and {INDEXED_VALUE_BYTES_MAX} bytes, or make each element an object"
-        );
-        ("lists", hint)
+        "lists"
+    };
+    let hint = if query.index.has_rules() {
+        "they are older than the index: shorten them, or make each part an object"
+    } else {
+        "deploy the class again, so that the index gets rows for all elements and words"
     };
     let detail = format!(
         "a partition has more than {SCAN_BYTES_MAX} bytes of {values} that are too long for the index {}",

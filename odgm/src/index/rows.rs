@@ -6,7 +6,8 @@ use oprc_types::id::ClassId;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
-use super::keys::row_key;
+use super::expiry_rows::write_expiry_rows;
+use super::keys::{INCOMPLETE_BIT, row_key};
 use super::outdated_rows::{
     STALE_SECTION, delete_prepared, is_outdated, stored_version, version_in,
 };
@@ -125,6 +126,7 @@ pub(crate) fn write_index_rows<'a>(
     let tag = record.as_ref().and_then(row_tag);
     let has_same_tag = tag == stored.as_ref().and_then(row_tag);
     let write = ObjectWrite::of(commit);
+    write_expiry_rows(state, &indexes, write, before, keeps_fields, &mut write_row)?;
     let versions = state_versions(state, &indexes, write, before, after)?;
     let outdated_in = |index: &StoredIndex| {
         versions.map(|version| version.is_some_and(|it| is_outdated(it, &index.definition)))
@@ -145,10 +147,13 @@ pub(crate) fn write_index_rows<'a>(
     if let Some(head) = before {
         old.read(state, class, object, head)?;
     }
-    let new = written_values(&old, keeps_fields, write);
+    let new = after.map_or_else(unset, |_| written_values(&old, keeps_fields, write));
     for index in &touched {
         let definition = &index.definition;
-        let list_bits = new.list_bits(definition) & !index.list_bits;
+        let was_incomplete = before.is_some() && old.is_incomplete(definition);
+        let is_incomplete = after.is_some() && new.is_incomplete(definition);
+        let mark_bit = if is_incomplete { INCOMPLETE_BIT } else { 0 };
+        let list_bits = (new.list_bits(definition) | mark_bit) & !index.list_bits;
         let mut move_row = |old, new, tag| {
             write_row(RowWrite {
                 class,
@@ -163,6 +168,8 @@ pub(crate) fn write_index_rows<'a>(
 
         // First, because ordinary rows can have the keys of the prepared ones.
         let [was_outdated, is_outdated] = outdated_in(index);
+        let [was_outdated, is_outdated] =
+            [was_outdated || was_incomplete, is_outdated || is_incomplete];
         let none = (was_outdated || is_outdated).then(unset);
         if none.is_some() {
             let mark = || vec![STALE_SECTION];
@@ -238,6 +245,7 @@ pub(super) fn written_values<'i>(
     let mut new = old.clone();
     for field in new.fields_mut() {
         match write.value(field.key) {
+            _ if write.change == Change::Delete => field.clear(),
             Some(value) => field.set(value),
             None if keeps_fields => {}
             None => field.set(None),

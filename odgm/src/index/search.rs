@@ -17,7 +17,8 @@
 use std::borrow::Cow;
 
 use oprc_types::catalog::Index;
-use oprc_types::indexes::words;
+use oprc_types::indexes::search_terms::Search;
+use oprc_types::indexes::{IndexField, words};
 use oprc_types::wire::{Condition, ConditionOperator};
 
 use super::keys::{is_about_elements, matching_rows, section};
@@ -27,7 +28,10 @@ use crate::storage::scan::{RawRecord, Records};
 
 /// Replaces the conditions of a query by those of each list of rows, which have no search and at
 /// most one `has`. There is at least one list. A result has the positions of the first one.
-pub(super) fn row_lists(conditions: &[Condition]) -> Vec<Cow<'_, [Condition]>> {
+pub(super) fn row_lists<'c>(
+    index: &Index,
+    conditions: &'c [Condition],
+) -> Vec<Cow<'c, [Condition]>> {
     if !conditions.iter().any(Condition::is_search) {
         return vec![conditions.into()];
     }
@@ -56,12 +60,17 @@ pub(super) fn row_lists(conditions: &[Condition]) -> Vec<Cow<'_, [Condition]>> {
             lists.push(list.into());
         };
         if condition.is_search() {
-            // Words have no characters that JSON escapes.
-            for word in words::of_search(&condition.value) {
+            let terms = if index.has_rules() {
+                Search::parse(&condition.value).terms().to_vec()
+            } else {
+                words::of_search(&condition.value)
+            };
+            for term in terms {
+                // Terms have no characters that JSON escapes.
                 add(with(
                     condition,
                     ConditionOperator::Has,
-                    format!("\"{word}\""),
+                    format!("\"{term}\""),
                 ));
             }
         } else if is_about_elements(condition) {
@@ -72,6 +81,25 @@ pub(super) fn row_lists(conditions: &[Condition]) -> Vec<Cow<'_, [Condition]>> {
         lists.push(wholes.into());
     }
     lists
+}
+
+/// The searches that an object with all their terms can still fail, each with its field. A query
+/// checks these searches on the object.
+pub(super) fn inexact_searches<'i>(
+    index: &'i Index,
+    conditions: &[Condition],
+) -> Vec<(IndexField<'i>, Search)> {
+    let searches = conditions
+        .iter()
+        .filter(|it| it.is_search() && index.has_rules());
+    let inexact = searches.filter_map(|condition| {
+        let search = Search::parse(&condition.value);
+        let field = index
+            .parsed_fields()
+            .find(|it| it.path == condition.field)?;
+        (!search.is_exact()).then_some((field, search))
+    });
+    inexact.collect()
 }
 
 /// What the keys of all rows of a list begin with, after the prefix of the index.

@@ -5,13 +5,11 @@ use bytes::Bytes;
 use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::indexes::IndexField;
-use oprc_types::limits::{INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::{ObjectEntry, ProbeKeys, QueryMatch, QueryObjects};
 
 use super::extent::Span;
 use super::keys::{MAIN_SECTION, all_with, has_missing_value, push_field, row_key};
-use super::own_writes::QueriedObject;
 use super::query::QueryReader;
 use super::query_rows::{RowMerge, parse_row};
 use crate::error::OdgmError;
@@ -28,24 +26,14 @@ pub fn unique_key(
     let mut key = Vec::new();
     for field in index.parsed_fields() {
         let content = value(field.key())?;
-        let is_large = content.as_deref().map_or(0, <[u8]>::len) > INDEXED_VALUE_BYTES_MAX;
-        let fault = match push_field(&mut key, field, content.as_deref()) {
-            _ if is_large => format!("is in a field of more than {INDEXED_VALUE_BYTES_MAX} bytes"),
-            Scalar::List(_) | Scalar::Record => "is a list or a record".to_owned(),
-            Scalar::Text(text) if text.len() > INDEX_TEXT_BYTES_MAX => {
-                format!("has more than {INDEX_TEXT_BYTES_MAX} bytes")
-            }
-            Scalar::Number(number) if number.len() > INDEX_TEXT_BYTES_MAX => {
-                format!("has more than {INDEX_TEXT_BYTES_MAX} digits")
-            }
-            _ => continue,
-        };
-        let detail = format!(
-            "the unique index {} cannot compare {}, whose value {fault}",
-            index.name, field.path
-        );
-        return Err(Problem::new(Code::Invalid, detail)
-            .hint("index a short string, such as a hash of the value"));
+        if let Scalar::List(_) | Scalar::Record = push_field(&mut key, field, content.as_deref()) {
+            let detail = format!(
+                "the unique index {} cannot compare {}, whose value is a list or a record",
+                index.name, field.path
+            );
+            return Err(Problem::new(Code::Invalid, detail)
+                .hint("index a short string, such as a hash of the value"));
+        }
     }
     Ok((!has_missing_value(index, &key)).then(|| key.into()))
 }
@@ -92,9 +80,9 @@ impl QueryReader {
                 let mut rows = reader.scan_source().range(all);
                 while let Some((_, value)) = rows.next_record()? {
                     let (id, _) = parse_row(value)?;
-                    let object = QueriedObject::read(reader, &partition.own, self.class, id)?;
+                    let object = partition.object(self.class, id)?;
                     let fields = index.parsed_fields().map(IndexField::key);
-                    let left_ms = self.time_left_ms(&object, fields)?;
+                    let left_ms = object.time_left_ms(fields)?;
                     holders.push(QueryMatch {
                         object: ObjectEntry {
                             id: id.to_owned(),

@@ -1,20 +1,24 @@
 //! The values that indexes take from one object. Indexes can share fields, and a field can be a
 //! large document. So each field is read once, and each JSON pointer is followed once.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use oprc_types::catalog::Index;
 use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
-use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
+use oprc_types::limits::{INDEX_ROWS_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 
-use super::keys::{MAIN_SECTION, element_keys, list_bits, push_field};
+use super::keys::{MAIN_SECTION, element_keys, list_bits, long_list_key, push_field};
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::Head;
 
 /// The work that is counted for each row that replicas write, delete or move.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
+/// Beyond these bytes for copies of the other fields, a list has only one row. The leader refuses
+/// much smaller writes, so only values that are older than their index get here.
+const REPEATED_BYTES_MAX: usize = 4 * INDEX_ROWS_BYTES_MAX;
 
 /// The values of the distinct fields of some indexes.
 #[derive(Clone)]
@@ -37,6 +41,8 @@ struct RowValue {
     elements: Vec<Vec<u8>>,
     /// See [`IndexValues::skip_words_except`].
     skips_words: bool,
+    /// The field is missing, and its initial value is computed.
+    is_unknown: bool,
 }
 
 impl<'i> IndexValues<'i> {
@@ -117,8 +123,8 @@ impl<'i> IndexValues<'i> {
     /// The same for the rows of the elements of lists.
     pub(super) fn element_rows(&self, index: &Index) -> BTreeSet<Vec<u8>> {
         let mut rows = BTreeSet::new();
-        for (section, value) in (1..).zip(self.of_index(index)) {
-            for element in &value.elements {
+        for (section, (_, _, elements)) in (1..).zip(self.elements_in(index)) {
+            for element in &*elements {
                 rows.insert(self.row_in(index, section, element));
             }
         }
@@ -139,12 +145,37 @@ impl<'i> IndexValues<'i> {
 
     /// The [`crate::records::StoredIndex::list_bits`] that the rows with these values need.
     pub(super) fn list_bits(&self, index: &Index) -> u32 {
-        let fields = index.parsed_fields().zip(self.of_index(index));
         let mut bits = 0;
-        for (position, (field, value)) in fields.enumerate() {
-            bits |= list_bits(position, field, &value.whole, &value.elements);
+        for (position, (field, whole, elements)) in self.elements_in(index).enumerate() {
+            bits |= list_bits(position, field, whole, &elements);
         }
         bits
+    }
+
+    /// Whether the object lacks a field of `index` whose initial value is computed.
+    pub(super) fn is_incomplete(&self, index: &Index) -> bool {
+        index.has_computed_field() && self.of_index(index).any(|value| value.is_unknown)
+    }
+
+    /// Each field of `index` with its whole value, and with the elements that have rows.
+    fn elements_in<'a>(
+        &'a self,
+        index: &'a Index,
+    ) -> impl Iterator<Item = (IndexField<'a>, &'a [u8], Cow<'a, [Vec<u8>]>)> {
+        let fields = index.parsed_fields().zip(self.of_index(index));
+        fields.map(move |(field, value)| {
+            let repeated_bytes = || {
+                let row_bytes: usize = self.of_index(index).map(|it| it.whole.len()).sum();
+                value.elements.len() * (row_bytes - value.whole.len())
+            };
+            let is_list = index.has_rules() && !value.elements.is_empty();
+            let elements = if is_list && repeated_bytes() > REPEATED_BYTES_MAX {
+                Cow::Owned(vec![long_list_key(field)])
+            } else {
+                Cow::Borrowed(&value.elements[..])
+            };
+            (field, &value.whole[..], elements)
+        })
     }
 
     /// A row of a section, with `element` in place of the field of that section.
@@ -174,6 +205,7 @@ impl FieldValues<'_> {
     pub(super) fn set(&mut self, content: Option<&[u8]>) {
         for (field, value) in &mut self.values {
             value.whole.clear();
+            value.is_unknown = field.is_computed() && content.is_none();
             let scalar = push_field(&mut value.whole, *field, content);
             if !value.skips_words {
                 value.elements = element_keys(*field, content.unwrap_or_default(), &scalar);
@@ -181,8 +213,19 @@ impl FieldValues<'_> {
         }
     }
 
+    /// Removes the values, because the object is deleted. A missing field would have its default.
+    pub(super) fn clear(&mut self) {
+        for (_, value) in &mut self.values {
+            *value = RowValue::default();
+        }
+    }
+
     /// The bytes that are read and parsed for a content of up to `bytes`.
     pub(super) fn work_bytes(&self, bytes: usize) -> usize {
-        bytes.max(bytes.min(INDEXED_VALUE_BYTES_MAX) * self.values.len())
+        let parsed = self.values.iter().map(|(field, _)| match field.rule {
+            Some(_) => bytes,
+            None => bytes.min(INDEXED_VALUE_BYTES_MAX),
+        });
+        bytes.max(parsed.sum())
     }
 }

@@ -30,8 +30,10 @@ pub(crate) struct StoredIndex {
     #[prost(string, tag = "4")]
     pub(crate) built_through: String,
     /// Two bits for each field, from the lowest on: a row has had a list there, and a row has had a
-    /// list that is too long for a row each. A bit is never cleared. A query searches for such rows
-    /// only if their bit is set.
+    /// list that is too long for a row each. In an index with rules, the next two bits tell that a
+    /// field has had an expiry, and that an object has lacked a computed field. One bit for each
+    /// field follows, which tells that it has had a single value. A bit is never cleared. A query
+    /// searches for such rows only if their bit is set.
     #[prost(uint32, tag = "5")]
     pub(crate) list_bits: u32,
 }
@@ -89,7 +91,8 @@ pub struct PrepareRows {
     /// The indexes of the next state version. Those that the partition lacks are ignored.
     #[prost(message, repeated, tag = "1")]
     pub indexes: Vec<Index>,
-    /// The digest of the code and the settings with which the upgrade hook has run.
+    /// Identifies the code, the configuration, the clock and the random numbers with which the
+    /// upgrade hook has run. Only hosts interpret it.
     #[prost(bytes = "bytes", tag = "2")]
     pub hook: Bytes,
     /// What it would do to each object.

@@ -186,6 +186,16 @@ impl Class {
         (self.state_version() > 1).then(|| self.stored_index(index()))
     }
 
+    /// The stored indexes that list the objects which need an upgrade: for their state version, or
+    /// for the computed initial value of an indexed field.
+    pub fn upgrade_indexes(&self) -> Vec<Index> {
+        let declared = self.settings.indexes.iter();
+        let computing = declared.filter(|index| index.has_computed_field());
+        let computing = computing.map(|index| self.stored_index(index.clone()));
+        let versions = self.state_version_index().into_iter();
+        versions.chain(computing).collect()
+    }
+
     /// All indexes that partitions store for this version.
     pub fn stored_indexes(&self) -> Vec<Index> {
         let declared = self.settings.indexes.iter().cloned();

@@ -2,6 +2,7 @@
 
 use super::class_access::ClassAccess;
 use super::class_config::ConfigEntry;
+use super::field_rule::FieldRule;
 use super::http_settings::{AssetSettings, HttpSettings};
 use crate::egress::EgressPolicy;
 use crate::limits::LIMIT_SETTINGS;
@@ -281,6 +282,9 @@ pub struct Index {
     /// `Feature::UniqueIndexes`.
     #[prost(bool, tag = "6")]
     pub is_unique: bool,
+    /// One rule for each field. Empty in an index from before `Feature::IndexRules`.
+    #[prost(message, repeated, tag = "7")]
+    pub rules: Vec<FieldRule>,
 }
 
 /// Calls a method or function of the class at the times of a cron expression.

@@ -5,8 +5,11 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::definition::IndexField;
 use super::parsed_schema::ParsedSchema;
+use super::value_keys::is_decimal;
 use crate::catalog::{Class, Index, STATE_VERSION_FIELD, StateSchema, StateShape, StoredTypes};
 use crate::error::{Code, Problem};
 use crate::scalar::Scalar;
@@ -16,33 +19,6 @@ use crate::wire::{Condition, ConditionOperator};
 const ORDERED: [&str; 4] = ["boolean", "integer", "number", "string"];
 /// The declared fields that an error lists.
 const SHOWN_FIELDS_MAX: usize = 32;
-
-/// Checks that the state of a class has all fields of its indexes, and makes these compare the
-/// declared times as instants.
-///
-/// # Errors
-/// `invalid` with the index and the field.
-pub fn fit_indexes_to_state(
-    indexes: &mut [Index],
-    state: Option<&StateShape>,
-) -> Result<(), Problem> {
-    let state = DeclaredState::new(state);
-    for index in indexes {
-        for field in index.parsed_fields() {
-            let checked = if field.is_words {
-                state.check_has_words(field.path)
-            } else {
-                state.types_at(field.path).map(drop)
-            };
-            checked.map_err(|mut problem| {
-                problem.detail = format!("index {}: {}", index.name, problem.detail);
-                problem
-            })?;
-        }
-        state.add_times(index);
-    }
-    Ok(())
-}
 
 /// Checks that a query fits the `state` of the class, or that of its canary.
 ///
@@ -60,10 +36,8 @@ pub(super) fn check_queried_fields(
             state.check_condition(condition)?;
         }
         for field in order {
-            if conditions
-                .iter()
-                .all(|condition| condition.field != field.path)
-            {
+            let mut own = conditions.iter().filter(|it| it.field == field.path);
+            if !own.any(|condition| condition.operator().selects_one_value()) {
                 state.check_order(field.path)?;
             }
         }
@@ -78,7 +52,7 @@ pub(super) fn check_queried_fields(
 }
 
 /// The schema of a class's state.
-pub(super) struct DeclaredState(Arc<ParsedSchema>);
+pub(super) struct DeclaredState(pub(super) Arc<ParsedSchema>);
 
 impl DeclaredState {
     pub(super) fn new(state: Option<&StateShape>) -> Self {
@@ -87,9 +61,48 @@ impl DeclaredState {
 
     /// Whether a field is declared as a time, or as a list of times. One instant has many texts.
     pub(super) fn has_times_in(&self, path: &str) -> bool {
-        self.types_at(path).is_ok_and(|types| {
-            types.are_times() || (!types.allows(&ORDERED) && types.elements().are_times())
-        })
+        self.compared_types(path).is_some_and(|it| it.are_times())
+            || self.order_of(path).is_some_and(|order| order == "time")
+    }
+
+    /// Whether a field is declared as a string, or as a list of strings.
+    pub(super) fn has_strings_in(&self, path: &str) -> bool {
+        let types = self.compared_types(path);
+        types.is_some_and(|types| types.allows(&["string"]))
+    }
+
+    /// The keyword `order` of a field, or of the elements of its list, if all their types agree.
+    pub(super) fn order_of(&self, path: &str) -> Option<&Value> {
+        let types = self.compared_types(path)?;
+        let mut orders = types.orders();
+        let first = orders.next()?;
+        first.filter(|_| orders.all(|order| order == first))
+    }
+
+    /// The types of a field; those of its elements if it is a list.
+    fn compared_types(&self, path: &str) -> Option<StoredTypes<'_>> {
+        let types = self.types_at(path).ok()?;
+        let is_single = types.allows(&ORDERED);
+        Some(if is_single { types } else { types.elements() })
+    }
+
+    /// Checks that the state has all fields of an index.
+    ///
+    /// # Errors
+    /// `invalid` with the index and the field.
+    pub(super) fn check_index(&self, index: &Index) -> Result<(), Problem> {
+        for field in index.parsed_fields() {
+            let checked = if field.is_words {
+                self.check_has_words(field.path)
+            } else {
+                self.types_at(field.path).map(drop)
+            };
+            checked.map_err(|mut problem| {
+                problem.detail = format!("index {}: {}", index.name, problem.detail);
+                problem
+            })?;
+        }
+        Ok(())
     }
 
     pub(super) fn add_times(&self, index: &mut Index) {
@@ -127,8 +140,10 @@ impl DeclaredState {
             _ => return Ok(()),
         };
         let elements = is_has.then(|| types.elements());
-        if elements.as_ref().unwrap_or(&types).allows(kinds) {
-            Ok(())
+        let compared = elements.as_ref().unwrap_or(&types);
+        let has_decimals = self.order_of(field).is_some_and(|order| order == "decimal");
+        if compared.allows(kinds) || (has_decimals && noun == "number" && is_list == is_has) {
+            self.check_value(condition, compared.cases(kinds))
         } else if is_list && !is_has {
             Err(condition.compares_list(field))
         } else if condition.operator() == ConditionOperator::Prefix {
@@ -136,6 +151,56 @@ impl DeclaredState {
         } else {
             Err(mismatch(&format!("never has the {noun} {value}"))
                 .hint("pass a value of the declared type: 5 is a number, and \"5\" is a string"))
+        }
+    }
+
+    /// Checks a condition whose value has a JSON type of its field. `cases` are all values of the
+    /// field with that JSON type, if the field is an enum.
+    fn check_value(
+        &self,
+        condition: &Condition,
+        cases: Option<Vec<&Value>>,
+    ) -> Result<(), Problem> {
+        use ConditionOperator::{Equal, Has, NotEqual, Prefix};
+
+        let field = &condition.field;
+        let order = self.order_of(field).unwrap_or(&Value::Null);
+        let value = condition.scalar();
+        let is_equality = matches!(condition.operator(), Equal | NotEqual | Has);
+        if condition.operator() == Prefix {
+            if order == "decimal" || order.is_array() {
+                let detail = format!("{field} is not ordered as a string, so it has no prefixes");
+                return Err(invalid(detail).hint("use a range"));
+            }
+            return Ok(());
+        }
+        if !is_equality {
+            self.check_order(field)?;
+        }
+        if let Scalar::Text(text) = &value
+            && order == "decimal"
+            && !is_decimal(text)
+        {
+            let detail = format!("{field} has decimals, and {text:?} is not a number");
+            return Err(invalid(detail));
+        }
+
+        // Any string or number can bound a range, unless only the cases have an order.
+        let cases = cases.filter(|cases| !cases.is_empty() && (is_equality || order.is_array()));
+        let is_case = |case: &&Value| match &value {
+            Scalar::Text(text) => case.as_str() == Some(text),
+            Scalar::Number(number) => case.as_f64() == number.parse().ok(),
+            _ => true,
+        };
+        match cases {
+            Some(cases) if !cases.iter().any(is_case) => {
+                let shown = cases.iter().take(SHOWN_FIELDS_MAX);
+                let shown: Vec<_> = shown.map(ToString::to_string).collect();
+                let case = condition.value.trim_matches('"');
+                Err(invalid(format!("{field} has no case {case:?}"))
+                    .hint(format!("use one of {}", shown.join(", "))))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -152,6 +217,13 @@ impl DeclaredState {
 
     fn check_order(&self, path: &str) -> Result<(), Problem> {
         let types = self.types_at(path)?;
+        if types.orders().flatten().any(|order| order == "none") {
+            let detail = format!("{path} has no order that an index can follow");
+            return Err(invalid(detail).hint(
+                "compare it for equality, give its type an order, or store a number or string \
+                 that sorts as you need in another field",
+            ));
+        }
         if types.allows(&ORDERED) {
             return Ok(());
         }
@@ -165,7 +237,7 @@ impl DeclaredState {
     }
 
     /// The types at a path in the form of [`IndexField::path`].
-    fn types_at(&self, path: &str) -> Result<StoredTypes<'_>, Problem> {
+    pub(super) fn types_at(&self, path: &str) -> Result<StoredTypes<'_>, Problem> {
         let (key, pointer) = path.split_once('#').unwrap_or((path, ""));
         let mut types = self.types_of(key)?;
         for name in pointer.split('/').skip(1) {
@@ -313,7 +385,7 @@ mod tests {
             fields: vec!["members".into(), "-titel".into()],
             ..Index::default()
         };
-        let problem = fit_indexes_to_state(&mut [index], board.state.as_ref()).unwrap_err();
+        let problem = state.check_index(&index).unwrap_err();
         assert_eq!(
             problem.detail,
             "index by-member: the class declares no field \"titel\""
@@ -340,7 +412,7 @@ mod tests {
             fields: vec!["title".into(), "-due".into()],
             ..Index::default()
         }];
-        fit_indexes_to_state(&mut indexes, ticket.state.as_ref()).unwrap();
+        DeclaredState::new(ticket.state.as_ref()).add_times(&mut indexes[0]);
         assert_eq!(indexes[0].times, ["due"]);
     }
 

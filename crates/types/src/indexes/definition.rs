@@ -2,16 +2,15 @@
 
 use serde::Deserialize;
 
-use super::words;
-use crate::catalog::Index;
+use crate::catalog::{FieldRule, Index};
 use crate::error::{Code, Problem};
 use crate::id::{FieldKey, IndexName};
 use crate::limits::{
-    CLASS_INDEXES_MAX, FIELD_KEY_BYTES_MAX, INDEX_BEGINNINGS_MAX, INDEX_FIELDS_MAX,
-    INDEX_MEMBERS_MAX, INDEXED_VALUE_BYTES_MAX,
+    CLASS_INDEXES_MAX, FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, INDEX_MEMBERS_MAX,
+    INDEXED_VALUE_BYTES_MAX,
 };
+use crate::scalar::{Scalar, first_missing_member};
 use crate::version::{ClusterVersion, Feature};
-use crate::wire::FieldWrite;
 
 /// Characters that end a field in a condition or an order, so that no index can have them.
 const SEPARATORS: [char; 5] = ['=', '<', '>', '^', ','];
@@ -30,6 +29,8 @@ pub struct IndexField<'a> {
     pub is_time: bool,
     /// The index has its [words](super::words), and not its value.
     pub is_words: bool,
+    /// Its default and its collation. `None` in an index [without rules](Index::has_rules).
+    pub rule: Option<&'a FieldRule>,
 }
 
 impl<'a> IndexField<'a> {
@@ -49,6 +50,7 @@ impl<'a> IndexField<'a> {
             is_descending: false,
             is_time: false,
             is_words: false,
+            rule: None,
         }
     }
 
@@ -61,17 +63,69 @@ impl<'a> IndexField<'a> {
     pub fn pointer(self) -> &'a str {
         self.path.split_once('#').map_or("", |(_, pointer)| pointer)
     }
+
+    /// See [`FieldRule::is_computed`].
+    pub fn is_computed(self) -> bool {
+        self.rule.is_some_and(|rule| rule.is_computed)
+    }
+
+    /// The value that an index has for the `content` of the field. Replicas compute rows from it,
+    /// so the result never changes.
+    pub fn value(self, content: Option<&'a [u8]>) -> Scalar<'a> {
+        let pointer = self.pointer();
+        let Some(rule) = self.rule else {
+            return match content {
+                Some(content) if content.len() <= INDEXED_VALUE_BYTES_MAX => {
+                    Scalar::of_field(content, pointer)
+                }
+                Some([b'[', ..]) if pointer.is_empty() => Scalar::List("[]"),
+                _ => Scalar::Null,
+            };
+        };
+        let default = |depth: usize| {
+            let json = rule.defaults.get(depth).filter(|json| !json.is_empty());
+            json.map_or(Scalar::Null, |json| Scalar::of_field(json.as_bytes(), ""))
+        };
+        let Some(content) = content else {
+            return default(0);
+        };
+
+        let value = Scalar::of_field(content, pointer);
+        if value != Scalar::Null {
+            return value;
+        }
+        match std::str::from_utf8(content) {
+            Ok(json) if rule.defaults.len() > 1 => {
+                first_missing_member(json, pointer).map_or(Scalar::Null, default)
+            }
+            // Binary data cannot be compared, but it is not a missing value.
+            Err(_) if pointer.is_empty() => Scalar::Record,
+            _ => Scalar::Null,
+        }
+    }
 }
 
 impl Index {
     /// The fields that the index orders objects by.
     pub fn parsed_fields(&self) -> impl Iterator<Item = IndexField<'_>> {
         let fields = self.fields.iter().map(|field| IndexField::parse(field));
-        fields.map(|field| IndexField {
+        fields.enumerate().map(|(position, field)| IndexField {
+            rule: self.rules.get(position),
             is_time: self.has_times_in(field.path),
             is_words: self.words.iter().any(|path| path == field.path),
             ..field
         })
+    }
+
+    /// Whether the index has the defaults, the order, the limits and the words of
+    /// `Feature::IndexRules`. An earlier index keeps its rows until its class is deployed again.
+    pub fn has_rules(&self) -> bool {
+        !self.rules.is_empty()
+    }
+
+    /// Whether one of its fields has a [computed](FieldRule::is_computed) initial value.
+    pub fn has_computed_field(&self) -> bool {
+        self.rules.iter().any(|rule| rule.is_computed)
     }
 
     /// Checks that all hosts can store and build the index.
@@ -88,31 +142,6 @@ impl Index {
         }
         let user = format!("`words` in the index {}", self.name);
         active.require(Feature::WordSearch, &user)
-    }
-
-    /// Checks that the index can have a row for each beginning of a word in these writes. Otherwise
-    /// each search would have to read their texts, so that one writer could slow down all others.
-    ///
-    /// # Errors
-    /// `payload-too-large`
-    pub fn check_texts(&self, writes: &[FieldWrite]) -> Result<(), Problem> {
-        if self.words.is_empty() {
-            return Ok(());
-        }
-        for field in self.parsed_fields().filter(|field| field.is_words) {
-            let write = writes.iter().rfind(|write| write.key == field.key());
-            let content = write.and_then(|write| write.value.as_deref());
-            if words::indexed(content.unwrap_or_default(), field.pointer()).is_none() {
-                let detail = format!(
-                    "{} is too long for the index {}: a searched field may have \
-                     {INDEXED_VALUE_BYTES_MAX} bytes, and {INDEX_BEGINNINGS_MAX} distinct prefixes of words",
-                    field.path, self.name
-                );
-                let hint = "search a shorter copy of the text, or make each part an object";
-                return Err(Problem::new(Code::PayloadTooLarge, detail).hint(hint));
-            }
-        }
-        Ok(())
     }
 
     fn has_times_in(&self, path: &str) -> bool {
@@ -177,6 +206,7 @@ pub(crate) fn check_index_tables(tables: Vec<IndexTable>) -> Result<Vec<Index>, 
             state_version: 0,
             words,
             is_unique: unique,
+            rules: Vec::new(),
         });
     }
     for index in &indexes {

@@ -2,6 +2,7 @@
 //! fits a query.
 
 mod declared_fields;
+mod declared_rules;
 mod definition;
 #[cfg(test)]
 mod fuzz_tests;
@@ -11,11 +12,13 @@ mod query;
 mod request;
 mod request_json;
 mod result_json;
+pub mod search_terms;
 mod time;
 pub mod value_keys;
 pub mod words;
+mod write_limits;
 
-pub use declared_fields::fit_indexes_to_state;
+pub use declared_rules::fit_indexes_to_state;
 pub use definition::IndexField;
 pub(crate) use definition::{IndexTable, check_index_tables};
 pub use object_query::ObjectQuery;

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::declared_fields::{DeclaredState, check_queried_fields};
 use super::definition::is_time_field;
-use super::query::{IndexChoice, choose_index, comparing_times, parse_order};
+use super::query::{IndexChoice, check_without_rules, choose_index, comparing_times, parse_order};
 use crate::catalog::Class;
 use crate::error::{Code, Problem};
 use crate::id::FieldKey;
@@ -71,6 +71,18 @@ impl ObjectQuery {
         if is_scan {
             state.add_times(&mut index);
         }
+        let mut computed_fields = Vec::new();
+        if active.has(Feature::IndexRules) {
+            let computed = self.fields.iter().filter(|key| class.computes(key));
+            computed_fields.extend(computed.cloned());
+            if is_scan {
+                let rules = index.parsed_fields().map(|field| class.scan_rule(field));
+                index.rules = rules.collect();
+            }
+        }
+        if !index.has_rules() {
+            conditions.iter().try_for_each(check_without_rules)?;
+        }
 
         let mut plan = QueryObjects {
             class: class.name.clone(),
@@ -79,6 +91,7 @@ impl ObjectQuery {
             is_reversed,
             is_scan,
             fields: self.fields,
+            computed_fields,
             ..QueryObjects::default()
         };
         if !self.after.is_empty() {
@@ -137,6 +150,9 @@ impl QueryObjects {
         let order = (&self.index.fields, &self.index.times, self.is_reversed);
         let mut text = serde_json::json!(order).to_string();
         text.push_str(&self.index.words.join(","));
+        for rule in self.index.rules.iter().filter(|rule| rule.has_numbers()) {
+            text.push_str(&serde_json::json!(rule.cases).to_string());
+        }
         // Other positions begin with all values that their query selects, but that of a search has
         // only one of its words and elements.
         if self.is_search() {

@@ -23,6 +23,10 @@ static CACHE: LazyLock<RwLock<HashMap<String, Arc<ParsedSchema>>>> = LazyLock::n
 pub(super) struct ParsedSchema {
     /// The JSON Schema; `null` if the class declares no state.
     pub(super) document: Value,
+    /// The text of the document.
+    pub(super) text: String,
+    /// The keys of the fields whose initial values only the class's code can tell.
+    pub(super) computed: Vec<String>,
     /// The JSON text of each field's `default`. The document would round large numbers.
     defaults: BTreeMap<String, Bytes>,
 }
@@ -41,16 +45,26 @@ impl ParsedSchema {
         let mut defaults = defaults(text);
         // The `default` of a computed field is only a sample, for the checks of a deployment.
         let computed = document["computed"].as_array().into_iter().flatten();
-        for key in computed.filter_map(Value::as_str) {
+        let computed = Vec::from_iter(computed.filter_map(Value::as_str).map(str::to_owned));
+        for key in &computed {
             defaults.remove(key);
         }
-        let parsed = Arc::new(Self { document, defaults });
+        let parsed = Arc::new(Self {
+            document,
+            text: text.to_owned(),
+            computed,
+            defaults,
+        });
         let mut cache = CACHE.write().unwrap_or_else(PoisonError::into_inner);
         if cache.keys().map(String::len).sum::<usize>() + text.len() > CACHED_BYTES_MAX {
             cache.clear();
         }
         cache.insert(text.to_owned(), parsed.clone());
         parsed
+    }
+
+    pub(super) fn is_computed(&self, key: &str) -> bool {
+        self.computed.iter().any(|computed| computed == key)
     }
 }
 

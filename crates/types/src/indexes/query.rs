@@ -9,7 +9,7 @@ use super::definition::{IndexField, check_fields, is_time_field};
 use super::time::IndexTime;
 use crate::catalog::Index;
 use crate::error::{Code, Problem};
-use crate::limits::{FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX};
+use crate::limits::{FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, INDEX_VALUE_BYTES_MAX};
 use crate::scalar::Scalar;
 use crate::wire::{Condition, ConditionOperator};
 
@@ -29,7 +29,7 @@ const OPERATORS: [(&str, ConditionOperator); 9] = [
 /// Digits in the exponent of a condition's number. Indexes keep exponents in 32 bits.
 const EXPONENT_DIGITS_MAX: usize = 9;
 /// Length of a condition's value as JSON, where an escape takes up to 6 bytes for one.
-const VALUE_JSON_BYTES_MAX: usize = 8 * INDEX_TEXT_BYTES_MAX;
+const VALUE_JSON_BYTES_MAX: usize = 8 * INDEX_VALUE_BYTES_MAX;
 
 /// How a query reads an index.
 #[derive(Debug, PartialEq, Eq)]
@@ -136,7 +136,11 @@ fn checked_condition(
     }
 
     let scalar = Scalar::of_field(value.as_bytes(), "");
-    check_value(value, &scalar).map_err(|fault| {
+    let bytes_max = match operator {
+        ConditionOperator::Search => INDEX_TEXT_BYTES_MAX,
+        _ => INDEX_VALUE_BYTES_MAX,
+    };
+    check_value(value, &scalar, bytes_max).map_err(|fault| {
         let problem = impossible(format!("the condition for {field} has {fault}"));
         match operator {
             ConditionOperator::Search => {
@@ -159,7 +163,7 @@ fn checked_condition(
 }
 
 /// Checks that indexes compare all stored values exactly with this one.
-fn check_value(written: &str, scalar: &Scalar<'_>) -> Result<(), String> {
+fn check_value(written: &str, scalar: &Scalar<'_>, bytes_max: usize) -> Result<(), String> {
     let bytes = match scalar {
         Scalar::Text(text) if written.len() <= VALUE_JSON_BYTES_MAX => text.len(),
         _ => written.len(),
@@ -176,9 +180,7 @@ fn check_value(written: &str, scalar: &Scalar<'_>) -> Result<(), String> {
         Scalar::Number(number) if exponent_digits(number) > EXPONENT_DIGITS_MAX => Err(format!(
             "an exponent of more than {EXPONENT_DIGITS_MAX} digits"
         )),
-        _ if bytes > INDEX_TEXT_BYTES_MAX => Err(format!(
-            "a value of {bytes} bytes; {INDEX_TEXT_BYTES_MAX} are allowed"
-        )),
+        _ if bytes > bytes_max => Err(format!("a value of {bytes} bytes; {bytes_max} are allowed")),
         _ => Ok(()),
     }
 }
@@ -217,7 +219,7 @@ pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem
         ))
         .hint(hint));
     }
-    let is_time = matches!(Scalar::of_field(value.as_bytes(), ""), Scalar::Text(text) if IndexTime::parse_or_utc(&text).is_some());
+    let is_time = matches!(Scalar::of_field(value.as_bytes(), ""), Scalar::Text(text) if IndexTime::parse_extended(&text).is_some());
     if !is_time && value != "null" {
         let value = value.trim_matches('"');
         return Err(
@@ -229,6 +231,26 @@ pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem
         is_time: true,
         ..condition
     })
+}
+
+/// Checks that an index without rules compares all stored values exactly with that of a condition.
+///
+/// # Errors
+/// `invalid`
+pub(super) fn check_without_rules(condition: &Condition) -> Result<(), Problem> {
+    let fault = match condition.scalar() {
+        Scalar::Text(text) if condition.is_time && IndexTime::parse_or_utc(&text).is_none() => {
+            "a time that is not in the form of RFC 3339".to_owned()
+        }
+        Scalar::Text(text) if text.len() <= INDEX_TEXT_BYTES_MAX => return Ok(()),
+        _ if condition.value.len() <= INDEX_TEXT_BYTES_MAX => return Ok(()),
+        _ => format!("a value of more than {INDEX_TEXT_BYTES_MAX} bytes"),
+    };
+    let field = &condition.field;
+    let detail = format!(
+        "the condition for {field} has {fault}, which an index of an earlier release cannot compare"
+    );
+    Err(impossible(detail).hint("run `oprc cluster finalize`, and deploy the class again"))
 }
 
 /// Reads the order of a query, such as `-due,name`.
@@ -473,12 +495,12 @@ mod tests {
                 .contains("257 bytes; 256 are allowed")
         );
         let condition = |bytes| parse_condition(&format!("a={}", "x".repeat(bytes)));
-        assert!(condition(INDEX_TEXT_BYTES_MAX).is_ok());
+        assert!(condition(INDEX_VALUE_BYTES_MAX).is_ok());
         assert!(
-            condition(INDEX_TEXT_BYTES_MAX + 1)
+            condition(INDEX_VALUE_BYTES_MAX + 1)
                 .unwrap_err()
                 .detail
-                .contains("257 bytes; 256 are allowed")
+                .contains("4097 bytes; 4096 are allowed")
         );
     }
 

@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn error_names_the_mistake() {
-        let long = format!(r#"{{"where": {{"a": "{}"}}}}"#, "x".repeat(300));
+        let long = format!(r#"{{"where": {{"a": "{}"}}}}"#, "x".repeat(5_000));
         let huge = format!("{{{}}}", " ".repeat(QueryRequest::JSON_BYTES_MAX));
         for (json, expected) in [
             ("", "the query is empty"),
@@ -309,7 +309,7 @@ mod tests {
             (r#"{"after": "a+b="}"#, "`after` of the query"),
             (r#"{"scan": 1}"#, "true or false"),
             (r#"{"count": true, "limit": 5}"#, "cannot have `limit`"),
-            (&long, "a value of 300 bytes"),
+            (&long, "a value of 5000 bytes"),
             (&huge, "are allowed"),
         ] {
             let problem = parse(json).unwrap_err();

@@ -7,6 +7,9 @@ use jiff::civil::Date;
 
 const UNIX_EPOCH: Date = Date::constant(1970, 1, 1);
 const NANOSECOND_DIGITS: usize = 9;
+/// The Gregorian calendar repeats after this many years.
+const CYCLE_YEARS: i64 = 400;
+const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// An instant, ordered from the past to the future.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +21,24 @@ pub struct IndexTime {
 }
 
 impl IndexTime {
+    /// Like [`Self::parse_or_utc`], with the extensions that languages write: a year with a sign
+    /// and 4 to 6 digits (ISO 8601), an offset with seconds, and a time zone in brackets (RFC
+    /// 9557), which is ignored.
+    pub fn parse_extended(text: &str) -> Option<Self> {
+        Self::parse_or_utc(text).or_else(|| {
+            let text = match text.split_once('[') {
+                Some((time, zone)) => zone.ends_with(']').then_some(time)?,
+                None => text,
+            };
+            let (text, offset_seconds) = split_offset_seconds(text);
+            let (year, rest) = split_year(text)?;
+            let mut time =
+                Self::parse_or_utc(&format!("{:04}{rest}", year.rem_euclid(CYCLE_YEARS)))?;
+            time.seconds += year.div_euclid(CYCLE_YEARS) * CYCLE_SECONDS - offset_seconds;
+            Some(time)
+        })
+    }
+
     /// Like [`Self::parse`], but a time without an offset is in UTC, as a date is. Python stores
     /// such times.
     pub fn parse_or_utc(text: &str) -> Option<Self> {
@@ -49,6 +70,32 @@ impl IndexTime {
             nanoseconds: nanoseconds(fraction)?,
         })
     }
+}
+
+/// Splits the year from a text such as `+10000-01-01`.
+fn split_year(text: &str) -> Option<(i64, &str)> {
+    let sign_bytes = usize::from(text.starts_with(['+', '-']));
+    let digits = text[sign_bytes..].find('-')?;
+    let (year, rest) = text.split_at(sign_bytes + digits);
+    let is_year = (4..=4 + 2 * sign_bytes).contains(&digits) && is_digits(&year[sign_bytes..]);
+    Some((year.parse().ok().filter(|_| is_year)?, rest))
+}
+
+/// Splits the seconds from an offset such as `+00:49:56` at the end of a time.
+fn split_offset_seconds(text: &str) -> (&str, i64) {
+    let split = || {
+        let (rest, seconds) = text.rsplit_once(':')?;
+        let seconds = i64::from(number(seconds, 2)?);
+        match rest
+            .as_bytes()
+            .get(rest.len().checked_sub("+00:49".len())?)?
+        {
+            b'+' => Some((rest, seconds)),
+            b'-' => Some((rest, -seconds)),
+            _ => None,
+        }
+    };
+    split().unwrap_or((text, 0))
 }
 
 /// The seconds from 1970 to the beginning of a date such as `2026-12-24`.

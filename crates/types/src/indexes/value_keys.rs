@@ -10,9 +10,13 @@
 //! | time, in a field that has times | `05`, 8 bytes for the seconds since 1970, 4 bytes for the nanoseconds |
 //! | record | `06` |
 //! | list | `07` |
+//!
+//! In a field with a [rule](FieldRule), texts and numbers are never cut. A decimal has the bytes of
+//! its number, and the case of an ordered enum has the bytes of its position.
 
 use super::definition::IndexField;
 use super::time::IndexTime;
+use crate::catalog::{Collation, FieldRule};
 use crate::limits::INDEX_TEXT_BYTES_MAX;
 use crate::ordered_text::push_bytes;
 use crate::scalar::Scalar;
@@ -31,6 +35,8 @@ pub const TIME: u8 = 0x05;
 pub const RECORD: u8 = 0x06;
 /// The first byte of a list.
 pub const LIST: u8 = 0x07;
+/// The bytes that follow the last character of a text.
+const TEXT_END_BYTES: usize = 3;
 
 /// Inverts all bits, which reverses the order of the bytes.
 pub fn invert(bytes: &mut [u8]) {
@@ -41,24 +47,79 @@ pub fn invert(bytes: &mut [u8]) {
 
 /// Appends a value in ascending order.
 pub fn push_value(key: &mut Vec<u8>, field: IndexField<'_>, scalar: &Scalar<'_>) {
-    if field.is_time && !matches!(scalar, Scalar::List(_)) {
-        push_time(key, scalar);
-    } else {
-        push_scalar(key, scalar);
+    match (field.rule, scalar) {
+        (Some(rule), Scalar::Text(text)) => push_collated(key, field, rule, text),
+        (Some(_), Scalar::Number(number)) => push_number(key, number, usize::MAX),
+        (None, _) if field.is_time && !matches!(scalar, Scalar::List(_)) => push_time(key, scalar),
+        _ => push_scalar(key, scalar),
     }
+}
+
+/// Appends the bytes that the values of all texts with this prefix begin with.
+pub fn push_prefix(key: &mut Vec<u8>, field: IndexField<'_>, prefix: &str) {
+    let collation = field.rule.map_or(Collation::Utf8, FieldRule::collation);
+    push_whole_text(key, collation, prefix);
+    key.truncate(key.len() - TEXT_END_BYTES);
+}
+
+/// Whether a text is a decimal number, such as `-9.50` or `1e3`.
+pub(super) fn is_decimal(text: &str) -> bool {
+    fn unsigned(text: &str) -> &str {
+        text.strip_prefix(['+', '-']).unwrap_or(text)
+    }
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let mantissa = unsigned(mantissa);
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, "0"));
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
+    [whole, fraction, unsigned(exponent)]
+        .into_iter()
+        .all(is_digits)
+}
+
+/// Appends a text in the order of its rule. A text that does not fit the rule stays a text.
+fn push_collated(key: &mut Vec<u8>, field: IndexField<'_>, rule: &FieldRule, text: &str) {
+    if field.is_time
+        && let Some(time) = IndexTime::parse_extended(text)
+    {
+        push_instant(key, time);
+    } else if rule.collation() == Collation::Decimal && is_decimal(text) {
+        push_number(key, text.trim_start_matches('+'), usize::MAX);
+    } else if let Some(position) = rule.cases.iter().position(|case| case == text) {
+        push_number(key, &position.to_string(), usize::MAX);
+    } else {
+        push_whole_text(key, rule.collation(), text);
+    }
+}
+
+fn push_whole_text(key: &mut Vec<u8>, collation: Collation, text: &str) {
+    key.push(TEXT);
+    let begin = key.len();
+    push_bytes(key, text.as_bytes());
+    if collation == Collation::Utf16 {
+        // In UTF-16, U+E000 to U+FFFF sort after the surrogate pairs of all higher code points. So
+        // their first bytes move behind `f4`, which is the highest first byte of UTF-8.
+        for byte in &mut key[begin..] {
+            if matches!(*byte, 0xee | 0xef) {
+                *byte += 0xf5 - 0xee;
+            }
+        }
+    }
+    key.push(0);
+}
+
+fn push_instant(key: &mut Vec<u8>, time: IndexTime) {
+    key.push(TIME);
+    // With the sign bit inverted, negative numbers come first.
+    key.extend((time.seconds ^ i64::MIN).to_be_bytes());
+    key.extend(time.nanoseconds.to_be_bytes());
 }
 
 /// Appends a time. Any other value counts as missing.
 fn push_time(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
     if let Scalar::Text(text) = scalar
-        && let Some(IndexTime {
-            seconds,
-            nanoseconds,
-        }) = IndexTime::parse_or_utc(text)
+        && let Some(time) = IndexTime::parse_or_utc(text)
     {
-        key.push(TIME);
-        key.extend((seconds ^ i64::MIN).to_be_bytes()); // with the sign bit inverted, negative numbers come first
-        key.extend(nanoseconds.to_be_bytes());
+        push_instant(key, time);
     } else {
         key.push(NULL);
     }
@@ -70,7 +131,7 @@ fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
         Scalar::Record => key.push(RECORD),
         Scalar::List(_) => key.push(LIST),
         Scalar::Bool(value) => key.extend([BOOL, u8::from(*value)]),
-        Scalar::Number(text) => push_number(key, text),
+        Scalar::Number(text) => push_number(key, text, INDEX_TEXT_BYTES_MAX),
         Scalar::Text(text) => {
             let text = text.as_bytes();
             key.push(TEXT);
@@ -83,10 +144,10 @@ fn push_scalar(key: &mut Vec<u8>, scalar: &Scalar<'_>) {
 /// Appends a number in the form of JSON, by its exact decimal value.
 ///
 /// The magnitude is `0.DIGITS` times a power of ten, without zeros at either end of the digits. Its
-/// bytes are 4 for the exponent, the digits up to [`INDEX_TEXT_BYTES_MAX`], and `01` if there are
+/// bytes are 4 for the exponent, the digits up to `digits_max`, and `01` if there are
 /// more, otherwise `00`. They are inverted for a negative number, and zero has none. Conditions
 /// have neither more digits nor larger exponents than fit, so each comparison with them is exact.
-fn push_number(key: &mut Vec<u8>, text: &str) {
+fn push_number(key: &mut Vec<u8>, text: &str, digits_max: usize) {
     let is_negative = text.starts_with('-');
     let magnitude = text.trim_start_matches('-');
     let (mantissa, exponent) = magnitude.split_once(['e', 'E']).unwrap_or((magnitude, "0"));
@@ -111,8 +172,8 @@ fn push_number(key: &mut Vec<u8>, text: &str) {
     key.extend([NUMBER, if is_negative { 0 } else { 2 }]);
     let begin = key.len();
     key.extend((exponent ^ i32::MIN).to_be_bytes());
-    key.extend(digits.iter().take(INDEX_TEXT_BYTES_MAX));
-    key.push(u8::from(digits.len() > INDEX_TEXT_BYTES_MAX));
+    key.extend(digits.iter().take(digits_max));
+    key.push(u8::from(digits.len() > digits_max));
     if is_negative {
         invert(&mut key[begin..]);
     }

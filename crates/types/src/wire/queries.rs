@@ -56,6 +56,10 @@ pub struct QueryObjects {
     /// The query lists all keys of a unique index. `Feature::UniqueIndexes`.
     #[prost(bool, tag = "22")]
     pub lists_keys: bool,
+    /// Those of `fields` whose initial value is computed. An object that lacks such a field is
+    /// upgraded before it is returned. `Feature::IndexRules`.
+    #[prost(string, repeated, tag = "23")]
+    pub computed_fields: Vec<String>,
 }
 
 /// What a [`QueryObjects`] asks.
@@ -107,7 +111,7 @@ pub struct Condition {
     /// How it compares.
     #[prost(enumeration = "ConditionOperator", tag = "2")]
     pub operator: i32,
-    /// The value, written like that of a field. Up to [`crate::limits::INDEX_TEXT_BYTES_MAX`]
+    /// The value, written like that of a field. Up to [`crate::limits::INDEX_VALUE_BYTES_MAX`]
     /// bytes.
     #[prost(string, tag = "3")]
     pub value: String,
@@ -136,7 +140,7 @@ pub enum ConditionOperator {
     NotEqual = 6,
     /// The field is a list with this element.
     Has = 7,
-    /// Each word of the value begins a word of the field: see [`crate::indexes::words`].
+    /// Each word of the value begins a word of the field: see [`crate::indexes::search_terms`].
     /// `Feature::WordSearch`.
     Search = 8,
 }

@@ -1,0 +1,137 @@
+//! The rows that list the expiring fields of an index by their time.
+//!
+//! An expired field counts as its default at once, but its object moves in the index only when a
+//! timer has deleted the field. In between, a query finds the object through these rows, and
+//! computes its current rows. Only an index with rules has these rows.
+//!
+//! A row has the section, the position of the field in the index, and the time in milliseconds since
+//! the Unix epoch, as 8 bytes in big-endian order.
+
+use std::collections::BTreeSet;
+
+use oprc_types::catalog::Index;
+use oprc_types::id::ClassId;
+use oprc_types::indexes::IndexField;
+use oprc_types::wire::QueryObjects;
+
+use super::keys::{EXPIRY_BIT, meets_condition};
+use super::rows::{ObjectWrite, RowWrite};
+use crate::error::OdgmError;
+use crate::objects::CommittedState;
+use crate::records::{ClassIndexes, Head, TIME_PREFIX, parse_row_value};
+use crate::storage::scan::ScanSource;
+
+const EXPIRY_SECTION: u8 = 0xe0;
+/// With more expired objects in a partition, a query waits until the timers have caught up.
+const EXPIRED_OBJECTS_MAX: usize = 256;
+
+fn row(position: u8, time: &[u8]) -> Vec<u8> {
+    [&[EXPIRY_SECTION, position], time].concat()
+}
+
+/// The fields of an index that have rules, each after its position.
+fn ruled_fields(index: &Index) -> impl Iterator<Item = (u8, IndexField<'_>)> {
+    let fields = (0..).zip(index.parsed_fields());
+    fields.filter(|(_, field)| field.rule.is_some())
+}
+
+fn time_key(field: IndexField<'_>) -> String {
+    [TIME_PREFIX, field.key()].concat()
+}
+
+fn stored_row(
+    state: &impl CommittedState,
+    (class, object, head): (ClassId, &str, Head),
+    (position, field): (u8, IndexField<'_>),
+) -> Result<Option<Vec<u8>>, OdgmError> {
+    let read = |time: Option<&[u8]>| time.map(|time| row(position, time));
+    state.read_field(class, object, head.field_generation, &time_key(field), read)
+}
+
+/// The expiry rows of a stored object in one index.
+pub(super) fn expiry_rows(
+    state: &impl CommittedState,
+    class: ClassId,
+    object: &str,
+    head: Head,
+    index: &Index,
+) -> Result<Vec<Vec<u8>>, OdgmError> {
+    let rows = ruled_fields(index).map(|field| stored_row(state, (class, object, head), field));
+    rows.filter_map(Result::transpose).collect()
+}
+
+/// Moves the expiry rows of an object as a write demands. `state` and `before` are from before the
+/// write. Without `keeps_fields`, the object loses the times that the write does not set.
+pub(super) fn write_expiry_rows<'a>(
+    state: &impl CommittedState,
+    indexes: &ClassIndexes,
+    write: ObjectWrite<'a>,
+    before: Option<Head>,
+    keeps_fields: bool,
+    write_row: &mut impl FnMut(RowWrite<'a>),
+) -> Result<(), OdgmError> {
+    let sets_times = write
+        .writes
+        .iter()
+        .any(|it| it.key.starts_with(TIME_PREFIX));
+    if !sets_times && (keeps_fields || before.is_none()) {
+        return Ok(());
+    }
+    let ObjectWrite { class, object, .. } = write;
+    for index in &indexes.items {
+        for (position, field) in ruled_fields(&index.definition) {
+            let new = match write.value(&time_key(field)) {
+                Some(time) => time.map(|time| row(position, time)),
+                None if keeps_fields => continue,
+                None => None,
+            };
+            let old = match before {
+                Some(head) => stored_row(state, (class, object, head), (position, field))?,
+                None => None,
+            };
+            if old != new {
+                write_row(RowWrite {
+                    class,
+                    index: index.number,
+                    object,
+                    old,
+                    new,
+                    tag: None,
+                    list_bits: EXPIRY_BIT & !index.list_bits,
+                });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The objects with a field that has expired at `now_ms`, and whose default meets the conditions of
+/// the query. `rows` is the prefix of the index.
+///
+/// # Errors
+/// [`OdgmError::Outdated`] without any object if there are too many, so that the query waits.
+pub(super) fn expired_objects(
+    state: ScanSource<'_>,
+    rows: &[u8],
+    query: &QueryObjects,
+    now_ms: u64,
+) -> Result<BTreeSet<String>, OdgmError> {
+    let mut objects = BTreeSet::new();
+    for (position, field) in ruled_fields(&query.index) {
+        let mut conditions = query.conditions.iter().filter(|it| it.field == field.path);
+        if !field.is_computed() && !conditions.all(|it| meets_condition(field, it, None)) {
+            continue;
+        }
+        let key = |at_ms: u64| [rows, &row(position, &at_ms.to_be_bytes())].concat();
+        let mut due = state.range(key(0)..key(now_ms.saturating_add(1)));
+        while let Some((_, value)) = due.next_record()? {
+            let (id, _) = parse_row_value(value)
+                .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
+            objects.insert(id.to_owned());
+            if objects.len() > EXPIRED_OBJECTS_MAX {
+                return Err(OdgmError::Outdated(Vec::new()));
+            }
+        }
+    }
+    Ok(objects)
+}

@@ -161,6 +161,17 @@ pub fn upgrader() -> Bytes {
     built("tests/guests/upgrader")
 }
 
+/// From `tests/guests`: a class that declares its state, in the edition 1, 2 or 3.
+pub fn bill(edition: u8) -> Bytes {
+    let mark = |edition| format!("bill-edition-{edition}");
+    replace_mark(&built("tests/guests/bill"), &mark(1), &mark(edition))
+}
+
+/// A class whose state declares initial values and orders.
+pub fn initial_values() -> Bytes {
+    built("tests/guests/initial_values")
+}
+
 /// A variant of the prober whose `generation` ends in `number`.
 pub fn prober_generation(number: u32) -> Bytes {
     replace_mark(&prober(), &generation(0), &generation(number))

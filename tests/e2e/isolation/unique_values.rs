@@ -120,14 +120,14 @@ async fn index_of_several_fields_compares_all_of_them(server: Server) {
 async fn values_that_cannot_be_compared_are_invalid(server: Server) {
     let (_gate, class) = deploy_users(&server).await;
     let [user, other] = spread(&class).await;
-    for value in [json!(["a"]), json!({ "a": 1 }), json!("a".repeat(257))] {
+    for value in [json!(["a"]), json!({ "a": 1 })] {
         let problem = put(&user, "email", value.clone()).await;
         let problem = problem.problem(Code::Invalid);
         assert!(problem.to_string().contains("by-email"), "{problem}");
         let method = transact(&user, &[set("email", value)]);
         method.send().await.problem(Code::Invalid);
     }
-    let longest = "a".repeat(255);
+    let longest = "a".repeat(4_095);
     put(&user, "email", longest.clone() + "a").await.expect(201);
     put(&other, "email", longest + "b").await.expect(201);
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{Change, Rejection};
-use oprc_types::catalog::{ClassLimits, UPGRADE_METHOD};
+use oprc_types::catalog::{CatalogView, Class, ClassLimits, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::MethodName;
 use oprc_types::limits::MEMORY_MIB;
@@ -68,6 +68,7 @@ pub(super) async fn upgrade_state(
                 let hook = pin!(run_hook(&guests, &class, snapshot, client.as_ref()));
                 lent.run_for(client.as_ref(), hook).await?
             };
+            check_computed_fields(&class, &snapshot, &write_set)?;
             // It passes reservations, because the run that has one may wait for this upgrade.
             let wall = Duration::from_millis(snapshot.location.limits.wall_ms);
             let committer = Committer {
@@ -113,12 +114,21 @@ pub(crate) async fn run_hook(
     let access = call_hook(guests, class, snapshot, client).await?;
     let builder = WriteSetBuilder::new(&class.class, &access.snapshot, TurnSource::Caller);
     let write_set = builder.of_upgrade(access.changes)?;
-    check_computed_fields(class, &access.snapshot, &write_set)?;
     Ok(HookRun {
         snapshot: access.snapshot,
         write_set,
         has_read_others: access.external.has_read_others(),
     })
+}
+
+/// The keys of the fields whose initial values `class` computes. Only the catalog has the state
+/// schema, so there are none once a deployment has replaced that version.
+pub(super) fn computed_fields(class: &LoadedClass, catalog: &CatalogView) -> Vec<String> {
+    let stable = catalog.class(class.name.as_str());
+    let canary = stable.and_then(|stable| stable.canary.as_deref());
+    let mut versions = stable.into_iter().chain(canary.map(|canary| &canary.class));
+    let deployed = versions.find(|deployed| deployed.version == class.class.version);
+    deployed.map(Class::computed_fields).unwrap_or_default()
 }
 
 /// Checks that an upgrade leaves no field with a computed initial value missing. Otherwise the
@@ -132,7 +142,7 @@ fn check_computed_fields(
     if write.change == Change::Delete {
         return Ok(());
     }
-    for key in class.class.computed_fields() {
+    for key in computed_fields(class, &snapshot.location.catalog()) {
         let is_missing = match write.writes.iter().rfind(|write| write.key == key) {
             Some(written) => written.value.is_none(),
             None => !write.keeps(&key) || snapshot.lacks_any(once(key.as_str()))?,

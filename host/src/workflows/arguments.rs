@@ -30,17 +30,38 @@ const SEPARATORS: [char; 6] = [',', ':', ' ', '\t', '\n', '\r'];
 
 /// Returns the first 64 bits of the hash.
 pub(super) fn digest(payload: &[u8]) -> u64 {
-    let canonical = canonical_form(payload);
-    let hash = Sha256::digest(canonical.as_deref().unwrap_or(payload));
+    hash(canonical_form(payload).as_deref().unwrap_or(payload))
+}
+
+/// For arguments by name, returns the [`digest`] of an array with the same values in the order of
+/// the text. Returns `None` for any other payload.
+pub(super) fn positional_digest(payload: &[u8]) -> Option<u64> {
+    let members = valid_json(payload)?.strip_prefix('{')?;
+    let mut rest = members.trim_start_matches(SEPARATORS);
+    let mut form = vec![b'['];
+    while !rest.starts_with('}') {
+        let after_name = write_value(rest, 0, &mut Vec::new())?;
+        rest = write_value(after_name, DEPTH_MAX - 1, &mut form)?;
+    }
+    form.push(b']');
+    Some(hash(&form))
+}
+
+fn hash(bytes: &[u8]) -> u64 {
+    let hash = Sha256::digest(bytes);
     u64::from_le_bytes(std::array::from_fn(|at| hash[at]))
 }
 
-fn canonical_form(payload: &[u8]) -> Option<Vec<u8>> {
+/// Returns the text from its first token on, if the payload is JSON.
+fn valid_json(payload: &[u8]) -> Option<&str> {
     let json = str::from_utf8(payload).ok()?;
     serde_json::from_str::<IgnoredAny>(json).ok()?;
+    Some(json.trim_start_matches(SEPARATORS))
+}
 
-    let mut form = Vec::with_capacity(json.len());
-    write_value(json.trim_start_matches(SEPARATORS), DEPTH_MAX, &mut form)?;
+fn canonical_form(payload: &[u8]) -> Option<Vec<u8>> {
+    let mut form = Vec::with_capacity(payload.len());
+    write_value(valid_json(payload)?, DEPTH_MAX, &mut form)?;
     Some(form)
 }
 

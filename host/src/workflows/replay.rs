@@ -518,7 +518,9 @@ impl WorkflowSteps for Replay {
     }
 
     fn begin_wait(&mut self, name: &FieldKey, wait: Wait) -> Result<(), Problem> {
-        let at = self.reach(name, start_of_wait(&wait))?;
+        let steps = &self.scheduler.journal.steps;
+        let start = start_of_wait(&wait, self.find(name).map(|at| &steps[at].start));
+        let at = self.reach(name, start)?;
         self.scheduler.set_awaited(at, true);
         if let Some(open) = self.scheduler.open.get_mut(&at) {
             open.follows = self.setbacks;

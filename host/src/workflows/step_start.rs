@@ -13,10 +13,11 @@ pub(super) fn start_of(kind: StepKind) -> StepStart {
     }
 }
 
-pub(super) fn start_of_wait(wait: &Wait) -> StepStart {
+/// `recorded` is the start of the step with the same name, if the journal has such a step.
+pub(super) fn start_of_wait(wait: &Wait, recorded: Option<&StepStart>) -> StepStart {
     let calling = |kind, callee: &Callee| StepStart {
         target: callee.to_string(),
-        arguments: arguments::digest(&callee.payload),
+        arguments: digest_of(&callee.payload, recorded),
         ..start_of(kind)
     };
     match wait {
@@ -40,4 +41,13 @@ pub(super) fn start_of_wait(wait: &Wait) -> StepStart {
             ..start_of(StepKind::Signal)
         },
     }
+}
+
+/// Journals have steps of components that passed their arguments by position. A later component
+/// that passes the same values by name, in the same order, makes the same step.
+fn digest_of(payload: &[u8], recorded: Option<&StepStart>) -> u64 {
+    let digest = arguments::digest(payload);
+    let other = recorded.map(|it| it.arguments).filter(|it| *it != digest);
+    let positional = other.filter(|it| arguments::positional_digest(payload) == Some(*it));
+    positional.unwrap_or(digest)
 }

@@ -325,6 +325,27 @@ fn replay_must_reach_each_step_with_its_arguments() {
 }
 
 #[test]
+fn step_with_arguments_by_position_is_replayed_with_the_same_values_by_name() {
+    let mut workflow = Workflow::default();
+    workflow.turn(|flow| wait(flow, "charge", task(r#"[900,{"b":1,"a":[]}]"#)));
+    let begin = |wait| workflow.replay().begin_wait(&key("charge"), wait);
+    begin(task(r#"{"price": 900, "line": {"a": [], "b": 1}}"#)).unwrap();
+
+    for other in [
+        r#"{"price":901,"line":{"b":1,"a":[]}}"#,
+        r#"{"line":{"b":1,"a":[]},"price":900}"#,
+        r#"{"price":900}"#,
+    ] {
+        let problem = begin(task(other)).unwrap_err();
+        assert_eq!(problem.kind(), Code::NondeterministicReplay, "{other}");
+    }
+
+    let other_names = task(r#"{"c":1,"d":2}"#);
+    let begun = charged().replay().begin_wait(&key("charge"), other_names);
+    assert_eq!(begun.unwrap_err().kind(), Code::NondeterministicReplay);
+}
+
+#[test]
 fn declared_changes_continue_without_another_charge() {
     let mut workflow = charged();
     let result = workflow.turn(|flow| {

@@ -81,7 +81,12 @@ impl DeclaredTypes {
         }
         let param = &self.schema.params[index];
         let path = ValuePath::root(&param.name);
-        self.check(json, &param.schema, &path)?;
+        if !param.schema.is_any() {
+            let outline = Outline::new(json);
+            let mut validation = self.validation(&outline);
+            validation.reads_floats = true;
+            validation.check(json, &param.schema, &path)?;
+        }
 
         // For JSON Schema, `1.0` is an integer too.
         if *ty == WitType::S64

@@ -6,6 +6,22 @@ use std::fmt;
 use oprc_types::float::parse_float;
 use serde_json::Number;
 
+/// What an error says about a type that refuses a number because of [`is_rounded_integer`].
+pub(super) const ROUNDED_INTEGER: &str = "a float, which would round this integer";
+
+/// A double holds each integer with at most this number of digits.
+const EXACT_DIGITS: usize = 15;
+
+/// Returns whether `json` is an integer of up to 128 bits that would come back from a double with
+/// other digits. JavaScript writes a large double as its shortest digits followed by zeros, so that
+/// form counts as exact too.
+pub(super) fn is_rounded_integer(json: &str) -> bool {
+    json.len() > EXACT_DIGITS
+        && json.parse::<i128>().is_ok()
+        && parse_float::<f64>(json)
+            .is_some_and(|double| double.to_string() != json && format!("{double:.0}") != json)
+}
+
 /// A number as `digits` times ten to the power of `exponent`. Equal numbers have equal parts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct JsonNumber {

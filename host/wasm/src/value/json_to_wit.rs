@@ -15,6 +15,7 @@ use oprc_types::limits::MIB;
 use oprc_types::wit_types::{JSON_MEMBER, NamedItems};
 use wasmtime::component::Val;
 
+use super::json_number::{ROUNDED_INTEGER, is_rounded_integer};
 use super::json_text::{JsonString, ValueError, describe, excerpt, for_each_child};
 use super::path::ValuePath;
 use super::wit_types::WitType;
@@ -253,6 +254,9 @@ impl<'a> Input<'a> {
 
     fn float<T: Into<f64> + Copy>(&self, parsed: Option<T>) -> Result<T, ValueError> {
         match parsed {
+            Some(_) if is_rounded_integer(self.json) => {
+                Err(self.mismatch(&format!(" ({ROUNDED_INTEGER})")))
+            }
             Some(number) if number.into().is_finite() => Ok(number),
             Some(_) => Err(self.mismatch(" within its range")),
             None => Err(self.mismatch("")),

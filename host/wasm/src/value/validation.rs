@@ -17,7 +17,7 @@ use oprc_types::schema::{Definitions, JsonType, Schema};
 use regex::{Regex, RegexBuilder};
 use serde_json::{Number, Value};
 
-use super::json_number::JsonNumber;
+use super::json_number::{JsonNumber, ROUNDED_INTEGER, is_rounded_integer};
 use super::json_outline::{DEPTH_MAX, Outline};
 use super::json_text::{JsonString, ValueError, describe, excerpt};
 use super::path::ValuePath;
@@ -75,6 +75,9 @@ pub(super) struct Validation<'a> {
     /// Checks only JSON types, constants and required members. The SDKs enforce no more than that
     /// when a method stores a value, so undeclared members, bounds, patterns and formats pass.
     pub(super) is_lenient: bool,
+    /// The guest will read each `number` that is no decimal as a float, which must not round an
+    /// integer.
+    pub(super) reads_floats: bool,
 }
 
 impl<'a> Validation<'a> {
@@ -92,6 +95,7 @@ impl<'a> Validation<'a> {
             work_left: WORK_BASE + WORK_PER_BYTE * outline.bytes(),
             needs_plain_integers: false,
             is_lenient: false,
+            reads_floats: false,
         }
     }
 
@@ -123,6 +127,13 @@ impl<'a> Validation<'a> {
                 if self.is_lenient && self.depth == DEPTH_MAX =>
             {
                 Ok(())
+            }
+            Some(JsonType::Number)
+                if self.reads_floats
+                    && is_rounded_integer(json)
+                    && schema.format.as_deref() != Some("decimal") =>
+            {
+                Err(explained(ROUNDED_INTEGER.to_owned()))
             }
             Some(JsonType::Integer | JsonType::Number) => {
                 check_number(json, schema).map_err(explained)

@@ -82,6 +82,11 @@ fn floats_keep_every_bit_and_non_finite_ones_are_rejected() {
     assert_eq!(from_json(&WitType::F64, "5.0").unwrap(), Val::Float64(5.0));
     assert_rejected(
         &WitType::F64,
+        "-9007199254740993",
+        "v: expected f64 (a float, which would round this integer), found number -9007199254740993",
+    );
+    assert_rejected(
+        &WitType::F64,
         "1e999",
         "v: expected f64 within its range, found number 1e999",
     );

@@ -17,3 +17,4 @@ mod signals;
 mod task_runtime;
 mod triggers;
 mod workflow_deployments;
+mod workflow_hash_maps;

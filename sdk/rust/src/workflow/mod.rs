@@ -50,9 +50,11 @@
 //! A replay that does not reach the same steps with the same arguments pauses before it sends
 //! anything. New code declares its changes with [`Flow::patched`], [`Flow::removed`] and
 //! [`Flow::renamed`]. A replay skips the bodies of local steps, so they must pass on what they
-//! compute as their value. That includes the state of a generator such as `rand::rng()`, and the
-//! order of a `HashMap`: outside steps, use `getrandom` or `uuid`, and a `BTreeMap`.
+//! compute as their value. That includes the state of a generator such as `rand::rng()`: outside
+//! steps, use `getrandom` or `uuid`. The `HashMap` and `HashSet` of the standard library have the
+//! same order in each replay.
 
+mod hash_keys;
 mod steps;
 
 use std::borrow::Borrow;
@@ -63,6 +65,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use self::hash_keys::HashKeys;
 use self::steps::{Kind, Steps, flush_output};
 use crate::bindings::odgm::types::{Failure, ObjectRef};
 use crate::bindings::odgm::workflows::{self, Completion};
@@ -100,6 +103,7 @@ impl<T> WorkflowResult for Result<T, StepError> {
 pub fn run_workflow<C, R: WorkflowResult>(body: impl FnOnce(&Flow<C>) -> R) -> R::Returned {
     let flow = Flow {
         steps: RefCell::default(),
+        hash_keys: HashKeys::new(),
         class: PhantomData,
     };
     access::set_outside_step(true);
@@ -144,6 +148,7 @@ pub fn cancel_one(id: &str) {
 /// corrected code.
 pub struct Flow<C> {
     steps: RefCell<Steps>,
+    hash_keys: HashKeys,
     class: PhantomData<fn() -> C>,
 }
 
@@ -161,14 +166,18 @@ impl<C: State> Flow<C> {
     pub fn step<T: Value>(&self, name: &str, body: impl Fn(&mut C) -> T) -> T {
         let what = format_args!("the result of the step `{name}`");
         flush_output();
-        let json = workflows::begin_step(name).unwrap_or_else(|| {
+        let json = if let Some(json) = workflows::begin_step(name) {
+            accept(name, self.hash_keys.restore(&json));
+            json
+        } else {
             access::set_outside_step(false);
-            let json = to_json(what, &state::change(body)).into_bytes();
+            let mut json = to_json(what, &state::change(body)).into_bytes();
+            self.hash_keys.record(&mut json);
             access::set_outside_step(true);
             flush_output();
             workflows::end_step(&json);
             json
-        });
+        };
         if json.starts_with(br#"{"Err":"#) {
             workflows::note_failure();
         }

@@ -1,6 +1,7 @@
 //! Tasks, requests and workflows with the Rust SDK. `tests/sdks` has the same class in TypeScript
 //! and Python. `peer` is the id of another Saga.
 
+use std::collections::{HashMap, HashSet};
 use std::hint::black_box;
 use std::io::BufRead as _;
 use std::time::{Duration, UNIX_EPOCH};
@@ -201,6 +202,28 @@ impl Saga {
     pub fn chain(flow: &Flow<Self>, peer: &str, steps: u32) -> Ended<()> {
         for step in 0..steps {
             call_note(flow, &step.to_string(), peer, "x").wait()?;
+        }
+        Ok(())
+    }
+
+    /// Notes each of `people` twice, with a wait after each: from a map that a step returns, and
+    /// from a set that the workflow builds. Waits for `go` after the first person. The edition `v2`
+    /// begins with this number of further steps. The other languages lack this workflow.
+    pub fn payroll(flow: &Flow<Self>, people: Vec<String>, audits: u32) -> Ended<()> {
+        for audit in (0..audits).filter(|_| is_new()) {
+            flow.step(&format!("audit {audit}"), Self::increment);
+        }
+        let owed: HashMap<String, usize> = flow.step("owed", |_| {
+            let amount = |name: &str| name.chars().collect::<HashSet<_>>().len();
+            people.iter().map(|it| (it.clone(), amount(it))).collect()
+        });
+        let thanked: HashSet<&String> = people.iter().collect();
+        for (number, person) in owed.keys().chain(thanked).enumerate() {
+            flow.step(&format!("pay {number}"), |saga| saga.append(person));
+            if number == 0 {
+                signal(flow, "go").wait()?;
+            }
+            flow.sleep(&format!("pause {number}"), SOON).wait()?;
         }
         Ok(())
     }

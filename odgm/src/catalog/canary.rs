@@ -32,7 +32,7 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
     let replaced = stable.canary.as_deref().filter(|_| same_canary.is_none());
     let reply = |class| Deployed {
         canary_percent: *share,
-        lost_state: compatibility::lost_state(stable, deploy)
+        lost_state: compatibility::lost_state(stable, deploy, state.cluster_version())
             .into_keys()
             .collect(),
         ..deployment(class, replaced)
@@ -47,7 +47,8 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
         },
         None => {
             let mut refusals = Vec::new();
-            refusals.extend(compatibility::check_state(stable, deploy).err());
+            refusals
+                .extend(compatibility::check_state(stable, deploy, state.cluster_version()).err());
             refusals.extend(compatibility::check_callers(stable, deploy).err());
             if let Some(refusal) = Problem::combine(&refusals) {
                 return Err(refusal);

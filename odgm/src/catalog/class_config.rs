@@ -3,6 +3,7 @@
 
 use oprc_types::catalog::{Class, ConfigEntry, check_total};
 use oprc_types::error::{Code, Problem};
+use oprc_types::version::Feature;
 use oprc_types::wire::ChangeConfig;
 
 use super::change_set::{ChangeSet, CommandResult, unchanged};
@@ -12,7 +13,8 @@ use crate::catalog::records::{CatalogItem, ClassRecord};
 /// Sets and removes values or secrets. The class gets a new revision: a host that runs a later call
 /// knows it, and so the new configuration.
 pub(crate) fn change(state: &CatalogState, change: &ChangeConfig, index: u64) -> CommandResult {
-    let mut record = state.deployed(&change.class)?.0.record.clone();
+    let before = &state.deployed(&change.class)?.0.record;
+    let mut record = before.clone();
     for name in &change.removed {
         remove(&mut record.config, name, change)?;
     }
@@ -20,6 +22,9 @@ pub(crate) fn change(state: &CatalogState, change: &ChangeConfig, index: u64) ->
         set(&mut record.config, new, change)?;
     }
     check_total(&record.config)?;
+    if record.config != before.config && state.cluster_version().has(Feature::IndexRules) {
+        record.untried_config_revision = index;
+    }
     put_record(state, record, index)
 }
 

@@ -48,9 +48,10 @@ pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) ->
     {
         refusals.extend(before.canary.as_deref().map(has_canary));
         refusals.extend(keep_grid(before, &deploy.settings).err());
-        refusals.extend(compatibility::check_state(before, deploy).err());
+        let rules = state.cluster_version();
+        refusals.extend(compatibility::check_state(before, deploy, rules).err());
         refusals.extend(check_new_unique(before, deploy, current.is_none()).err());
-        lost_state.extend(compatibility::lost_state(before, deploy).into_keys());
+        lost_state.extend(compatibility::lost_state(before, deploy, rules).into_keys());
     }
     if let Some(class) = current {
         refusals.extend(compatibility::check_callers(class, deploy).err());
@@ -111,11 +112,17 @@ pub(super) fn deploy_version(
         },
     };
     changes.counters.next_class = changes.counters.next_class.max(record.id.0 + 1);
-    let record = ClassRecord {
+    let mut record = ClassRecord {
         version: record.version + 1,
         removed: false,
         ..record
     };
+    if deploy
+        .start
+        .is_some_and(|start| start.revision >= record.untried_config_revision)
+    {
+        record.untried_config_revision = 0;
+    }
     let before = entry.and_then(ClassEntry::current);
     let class = Class {
         schedule_starts_ms: schedule_starts(before, &deploy.settings, deploy.deployed_at_ms),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use oprc_types::catalog::{Class, GivenUpFields, Method, STATE_VERSION_FIELD, StateShape};
 use oprc_types::error::{Code, Problem};
 use oprc_types::loose_names;
+use oprc_types::version::ClusterVersion;
 use oprc_types::wire::ClassDeployment;
 
 use crate::catalog::records::DeployRecord;
@@ -66,11 +67,15 @@ fn no_longer_atomic(before: &Class, deploy: &DeployRecord) -> impl Iterator<Item
 
 /// The fields whose stored values a deployment would lose or misread, each with the reason. A
 /// higher state version can change anything, because its code upgrades each object.
-pub(super) fn lost_state(before: &Class, deploy: &DeployRecord) -> BTreeMap<String, String> {
+pub(super) fn lost_state(
+    before: &Class,
+    deploy: &DeployRecord,
+    rules: ClusterVersion,
+) -> BTreeMap<String, String> {
     let stored = version_of(before.state.as_ref());
     let next = version_of(deploy.state.as_ref());
     let mut lost = match (&before.state, &deploy.state) {
-        (Some(before), Some(after)) if next <= stored => before.breaking_changes(after),
+        (Some(before), Some(after)) if next <= stored => before.breaking_changes(after, rules),
         _ => BTreeMap::new(),
     };
     if next < stored {
@@ -81,8 +86,12 @@ pub(super) fn lost_state(before: &Class, deploy: &DeployRecord) -> BTreeMap<Stri
 }
 
 /// Rejects a deployment unless it has the consent for each field of [`lost_state`].
-pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
-    let mut lost = lost_state(before, deploy);
+pub(super) fn check_state(
+    before: &Class,
+    deploy: &DeployRecord,
+    rules: ClusterVersion,
+) -> Result<(), Problem> {
+    let mut lost = lost_state(before, deploy, rules);
     for consent in &deploy.lose_state {
         lost.retain(|field, _| consent != field && consent != ClassDeployment::ANY_FIELD);
     }

@@ -11,6 +11,7 @@ use oprc_types::catalog::{
 };
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, GroupId, PartitionId};
+use oprc_types::version::ClusterVersion;
 use prost::Message as _;
 
 use super::record_keys::{CatalogKey, CatalogWrite};
@@ -120,6 +121,11 @@ impl Default for CatalogState {
 }
 
 impl CatalogState {
+    /// The cluster version, whose rules hold for the next entry.
+    pub(super) fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion(self.founding.map_or(0, |it| it.cluster_version))
+    }
+
     /// The last version of the class with this number, also if the class was removed.
     pub(crate) fn newest_version(&self, class: ClassId) -> Option<&Class> {
         self.classes.get(self.class_names.get(&class)?)?.newest()
@@ -303,6 +309,12 @@ impl CatalogState {
             .get(class)
             .map(|entry| entry.record.config.clone())
             .unwrap_or_default()
+    }
+
+    /// See [`ClassRecord::untried_config_revision`].
+    pub(crate) fn has_untried_config(&self, class: &str) -> bool {
+        let entry = self.classes.get(class);
+        entry.is_some_and(|entry| entry.record.untried_config_revision > 0)
     }
 
     /// Like [`Self::class_config`] if the component of `code` is deployed with its settings, also

@@ -10,6 +10,9 @@ use std::ptr;
 
 use serde_json::Value;
 
+use super::state_constraints::{Constraints, has_constraints};
+use crate::version::{ClusterVersion, Feature};
+
 /// The nesting of types that is compared. It limits the stack, and ends references that refer to
 /// themselves.
 const DEPTH_MAX: usize = 64;
@@ -42,6 +45,8 @@ struct Alternative<'a> {
     tag: Option<&'a str>,
     /// The keyword `order` of the schema, or of the nearest union or reference that leads to it.
     order: Option<&'a Value>,
+    /// The outermost union or reference that leads to the schema and has constraints of its own.
+    enclosing: Option<&'a Value>,
 }
 
 impl<'a> Schema<'a> {
@@ -88,9 +93,9 @@ impl<'a> Schema<'a> {
 
     fn alternatives(self) -> Vec<Alternative<'a>> {
         let mut found = Vec::new();
-        let mut open = vec![(self, None, None)];
+        let mut open = vec![(self, None, None, None)];
         for _ in 0..ALTERNATIVES_MAX {
-            let Some((schema, tag, order)) = open.pop() else {
+            let Some((schema, tag, order, enclosing)) = open.pop() else {
                 break;
             };
             let node = schema.node;
@@ -102,6 +107,7 @@ impl<'a> Schema<'a> {
                 constant,
                 tag,
                 order,
+                enclosing,
             };
             let target = node["$ref"]
                 .as_str()
@@ -112,7 +118,8 @@ impl<'a> Schema<'a> {
             let parts: Vec<_> = branches.chain(target).collect();
             if !parts.is_empty() {
                 let parts = parts.into_iter().rev();
-                open.extend(parts.map(|part| (self.with(part), tag, order)));
+                let enclosing = enclosing.or_else(|| has_constraints(node).then_some(node));
+                open.extend(parts.map(|part| (self.with(part), tag, order, enclosing)));
                 // Members beside the parts, as of a struct with a flattened enum, need a reader
                 // too. So does each part of `allOf`.
                 found.extend(node.get("properties").map(|_| of("object", None)));
@@ -192,6 +199,16 @@ impl<'a> Alternative<'a> {
                 matches!(self.format(), None | Some("float"))
             }
             (stored_kind, kind) => stored_kind == kind && stored.format() == self.format(),
+        }
+    }
+
+    fn constraints(self) -> Constraints<'a> {
+        Constraints {
+            nodes: [self.schema.node, self.enclosing.unwrap_or(&Value::Null)],
+            kind: self.kind,
+            constant: self.constant,
+            integers: self.integers(),
+            is_set: self.format() == Some("set"),
         }
     }
 
@@ -349,6 +366,20 @@ fn key_pattern(map: Schema<'_>) -> Option<&String> {
     map.node["patternProperties"].as_object()?.keys().next()
 }
 
+/// Whether the schema `read` of an object lacks a key that the schema `stored` allows.
+fn has_fewer_keys(stored: Schema<'_>, read: Schema<'_>) -> bool {
+    let is_map = |schema: Schema<'_>| {
+        let values = entries(schema).node;
+        values.is_object() || *values == true
+    };
+    let is_record = read.properties().next().is_some() || *entries(read).node == false;
+    let patterns = [stored, read].map(|schema| schema.node["patternProperties"].as_object());
+    match patterns {
+        [Some(stored), Some(read)] => stored.keys().any(|pattern| !read.contains_key(pattern)),
+        _ => is_map(stored) && !is_map(read) && is_record,
+    }
+}
+
 fn kind_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -369,8 +400,9 @@ fn joined(mut texts: impl Iterator<Item = String>, separator: &str) -> String {
 
 /// One comparison of two schemas. Its methods return the first change that breaks, which begins
 /// with the path to it.
-#[derive(Default)]
 pub(super) struct Comparison {
+    /// Whether the cluster has [`Feature::NarrowerTypes`].
+    has_narrower_types: bool,
     /// The results for pairs of nodes, by their addresses. A pair that is still being compared
     /// counts as fine, which ends recursive types.
     known: HashMap<[usize; 3], Option<String>>,
@@ -378,6 +410,15 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
+    /// A comparison by the rules of a cluster version.
+    pub(super) fn new(rules: ClusterVersion) -> Self {
+        Self {
+            has_narrower_types: rules.has(Feature::NarrowerTypes),
+            known: HashMap::new(),
+            steps: 0,
+        }
+    }
+
     /// Returns a breaking change for each field that has one. A new field breaks nothing: it has
     /// its initial value, or none.
     pub(super) fn of_fields(
@@ -405,7 +446,11 @@ impl Comparison {
         let Some(member) = record.node["properties"].get(name) else {
             return Some(" is removed".to_owned());
         };
-        let default = member.get("default").unwrap_or(&defaults[name]);
+        let mut default = member.get("default").unwrap_or(&defaults[name]);
+        // Serde does not take a missing member from the default of its record.
+        if self.has_narrower_types && record.document["fillsMembers"] == false {
+            default = &Value::Null;
+        }
         self.of_schemas(stored, record.with(member), default, depth)
     }
 
@@ -434,7 +479,8 @@ impl Comparison {
                 if !new.reads(old) {
                     continue;
                 }
-                let change = self.of_parts(old, new, default, depth + 1)?;
+                let change = self.of_parts(old, new, default, depth + 1);
+                let change = change.or_else(|| self.of_constraints(old, new))?;
                 inner_change.get_or_insert(change);
             }
             inner_change.or_else(|| {
@@ -447,6 +493,20 @@ impl Comparison {
         });
         self.known.insert(pair, change.clone());
         change
+    }
+
+    /// Compares what two alternatives of the same type demand of a value, such as a pattern.
+    fn of_constraints(&self, old: Alternative<'_>, new: Alternative<'_>) -> Option<String> {
+        // A constant reads only the same constant.
+        if !self.has_narrower_types || new.constant.is_some() {
+            return None;
+        }
+        let change = |demand| format!(": {} becomes {} {demand}", old.text(1), new.text(1));
+        if old.kind == "object" && has_fewer_keys(old.schema, new.schema) {
+            return Some(change("with fewer keys".to_owned()));
+        }
+        let (keyword, value) = old.constraints().narrowed_by(&new.constraints())?;
+        Some(change(format!("with \"{keyword}\": {value}")))
     }
 
     /// Compares the items or members of two alternatives of the same type.

@@ -8,6 +8,7 @@ use super::given_up_fields::GivenUpFields;
 use super::state_schema::{Comparison, MemberSearch, Schema};
 use crate::error::{Code, Problem};
 use crate::limits::KIB;
+use crate::version::ClusterVersion;
 
 /// The field with the state version of an object, as a decimal number. An object without it has
 /// version 1.
@@ -69,11 +70,12 @@ impl StateShape {
     }
 
     /// Describes each change by which code with the shape `next` would lose or misread what code
-    /// with this shape has stored, by the name of the field.
-    pub fn breaking_changes(&self, next: &Self) -> BTreeMap<String, String> {
+    /// with this shape has stored, by the name of the field. `rules` is the version of the cluster,
+    /// because the catalog must replay an old deployment with the result that it had.
+    pub fn breaking_changes(&self, next: &Self, rules: ClusterVersion) -> BTreeMap<String, String> {
         let stored = self.document();
         let read = next.document();
-        Comparison::default().of_fields(Schema::root(&stored), Schema::root(&read))
+        Comparison::new(rules).of_fields(Schema::root(&stored), Schema::root(&read))
     }
 
     /// Finds the members that code with this shape can store, and that code with the shape `reader`
@@ -126,8 +128,15 @@ mod tests {
     }
 
     fn changes(before: &Value, after: &Value) -> String {
+        changes_in(ClusterVersion::NEWEST, before, after)
+    }
+
+    fn changes_in(rules: ClusterVersion, before: &Value, after: &Value) -> String {
         let [before, after] = [before, after].map(|field| shape(&json!({ "f": field })));
-        before.breaking_changes(&after).into_values().collect()
+        before
+            .breaking_changes(&after, rules)
+            .into_values()
+            .collect()
     }
 
     #[test]
@@ -136,10 +145,11 @@ mod tests {
         let before = shape(&json!({ "total": number }));
         let after = shape(&json!({ "amount": number }));
         assert_eq!(
-            before.breaking_changes(&after),
+            before.breaking_changes(&after, ClusterVersion::NEWEST),
             [("total".to_owned(), "total is removed".to_owned())].into()
         );
-        assert!(shape(&json!({})).breaking_changes(&after).is_empty());
+        let added = shape(&json!({})).breaking_changes(&after, ClusterVersion::NEWEST);
+        assert!(added.is_empty());
         assert_eq!(after.fields()["amount"], "number");
     }
 
@@ -243,6 +253,91 @@ mod tests {
         }
     }
 
+    /// `schema` with more keywords.
+    fn with(schema: &Value, keywords: &Value) -> Value {
+        let mut schema = schema.clone();
+        let keywords = keywords.as_object().unwrap().clone();
+        schema.as_object_mut().unwrap().extend(keywords);
+        schema
+    }
+
+    #[test]
+    fn new_or_tighter_constraint_is_a_change_from_version_33_on() {
+        let table = json!([
+            [{ "type": "string" }, {}, { "pattern": "^a" }],
+            [{ "type": "string" }, { "minLength": 1 }, { "minLength": 2 }],
+            [{ "type": ["string", "null"] }, {}, { "maxLength": 1 }],
+            [{ "type": "integer", "format": "uint32" }, { "minimum": 0 }, { "minimum": 1 }],
+            [{ "type": "integer", "format": "int32" }, {}, { "not": { "const": 0 } }],
+            [{ "type": "integer" }, { "maximum": u64::MAX }, { "maximum": u64::MAX - 1 }],
+            [{ "type": "integer" }, { "maximum": 5 }, { "exclusiveMaximum": 5 }],
+            [{ "type": "integer" }, { "multipleOf": 5 }, { "multipleOf": 10 }],
+            [{ "type": "number" }, { "minimum": 0.5 }, { "exclusiveMinimum": 0.5 }],
+            [{ "type": "number" }, {}, { "maximum": 1.5 }],
+            [{ "type": "number" }, {}, { "multipleOf": 0.01 }],
+            [{ "type": "array", "format": "path" }, {}, { "uniqueItems": true }],
+            [{ "type": "object" }, {}, { "maxProperties": 3 }],
+            [{ "$ref": "#/$defs/Node" }, {}, { "minProperties": 1 }],
+            [{ "anyOf": [{ "type": "string" }, { "type": "null" }] }, {}, { "minLength": 1 }],
+            [{}, {}, { "minimum": 0 }],
+            [
+                { "type": "object" },
+                { "propertyNames": { "type": "string" } },
+                { "propertyNames": { "type": "string", "pattern": "^[0-9]+$" } }
+            ],
+            [{ "type": "object" }, { "additionalProperties": true }, { "additionalProperties": false }],
+            [
+                { "type": "object" },
+                { "patternProperties": { "^a": {}, "^b": {} } },
+                { "patternProperties": { "^a": {} } }
+            ],
+        ]);
+        for row in table.as_array().unwrap() {
+            let (wide, narrow) = (with(&row[0], &row[1]), with(&row[0], &row[2]));
+            assert_ne!(changes(&wide, &narrow), "", "{row}");
+            assert_eq!(changes(&narrow, &wide), "", "{row}");
+            assert_eq!(changes(&narrow, &narrow), "", "{row}");
+            assert_eq!(changes_in(ClusterVersion(32), &wide, &narrow), "", "{row}");
+        }
+    }
+
+    #[test]
+    fn narrower_type_is_reported_with_its_constraint() {
+        let list = |items| json!({ "type": "array", "items": items });
+        let decimal = json!({ "type": ["string", "number"], "pattern": "^[0-9.]+$" });
+        assert_eq!(
+            changes(&list(json!({ "type": "string" })), &list(decimal)),
+            r#"f[]: string becomes string with "pattern": "^[0-9.]+$""#
+        );
+    }
+
+    #[test]
+    fn constraint_that_all_stored_values_satisfy_is_no_change() {
+        let table = json!([
+            [
+                { "type": "integer", "format": "uint8" },
+                { "type": "integer", "format": "int16", "minimum": -32768, "maximum": 32767 }
+            ],
+            [
+                { "type": "integer", "format": "uint32", "minimum": 1 },
+                { "type": ["integer", "null"], "format": "int64", "not": { "const": 0 } }
+            ],
+            [{ "type": "integer", "minimum": 1 }, { "type": "integer", "exclusiveMinimum": 0.5 }],
+            [{ "type": "integer" }, { "type": "integer", "multipleOf": 1 }],
+            [{ "enum": ["ab", "abc"] }, { "type": "string", "minLength": 2, "maxLength": 3 }],
+            [{ "enum": [2, 4] }, { "type": "integer", "maximum": 4, "multipleOf": 2 }],
+            [{ "type": "number" }, { "type": ["string", "number"], "pattern": "^[0-9.]+$" }],
+            [
+                { "type": "array", "format": "set" },
+                { "type": "array", "format": "set", "uniqueItems": true }
+            ],
+            [{ "type": "string" }, { "type": "string", "order": "none", "default": "" }],
+        ]);
+        for row in table.as_array().unwrap() {
+            assert_eq!(changes(&row[0], &row[1]), "", "{row}");
+        }
+    }
+
     #[test]
     fn same_json_with_another_meaning_is_a_change() {
         let low = |title| json!({ "const": 1, "title": title });
@@ -330,6 +425,12 @@ mod tests {
         assert_eq!(changes(&after, &before), "f.b is removed");
         after["default"] = json!({ "a": 0, "b": 5 });
         assert_eq!(changes(&before, &after), "");
+
+        let unfilled = json!({ "properties": { "f": after }, "fillsMembers": false });
+        let unfilled = StateShape::new(1, unfilled.to_string()).unwrap();
+        let before = shape(&json!({ "f": before }));
+        let found = before.breaking_changes(&unfilled, ClusterVersion::NEWEST);
+        assert_eq!(found["f"], "f.b is new and has no default");
     }
 
     #[test]

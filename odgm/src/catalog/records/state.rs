@@ -84,6 +84,11 @@ pub(crate) struct ClassRecord {
     /// Absent until a command has changed the code of the class.
     #[prost(message, optional, tag = "8")]
     pub(crate) last_changes: Option<LastChanges>,
+    /// The revision of the last change of `config`, until a deployment that began after the change
+    /// takes effect; otherwise 0. Index rows from an earlier dry run of a state migration may
+    /// depend on other values. `Feature::IndexRules`.
+    #[prost(uint64, tag = "9")]
+    pub(crate) untried_config_revision: u64,
 }
 
 /// The last changes of a class, which a slow deployment must not overwrite.

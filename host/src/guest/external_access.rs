@@ -191,9 +191,9 @@ impl ExternalAccess {
         Ok(())
     }
 
-    /// Whether the run has read or called other objects, or a function.
+    /// Whether the run has read or called other objects or a function, or has used the network.
     pub(crate) fn has_read_others(&self) -> bool {
-        self.calls > 0 || self.has_read.load(Ordering::Relaxed)
+        self.calls > 0 || self.has_read.load(Ordering::Relaxed) || self.requests.get().is_some()
     }
 
     /// The effects so far. A transaction has none before its commit.

@@ -13,7 +13,7 @@ use oprc_types::key_range::{KeyRange, collection_of};
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::read_set::Dependency;
 use oprc_types::wire::{ConnectionId, ConnectionStep, Emitted, Field, Notice};
-use oprc_wasm::journal::{Answer, ClockReadings, ClockUse, Journal};
+use oprc_wasm::journal::{Answer, ClockReadings, ClockUse, Journal, UpgradeInputs};
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
     ObjectRead, OutgoingContext, WorkflowSteps,
@@ -30,6 +30,7 @@ use crate::durable::state_machine::LazyTurn;
 use crate::grid::object_client::ObjectClient;
 use crate::grid::running_writes::OwnWrite;
 use crate::grid::sessions::SessionKind;
+use crate::turn::dry_run::DryRun;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::workflows::replay::Replay;
 
@@ -486,6 +487,18 @@ impl ObjectAccess for MethodAccess {
 
     fn clock_use(&self) -> Option<&ClockUse> {
         Some(&self.external.live.as_ref()?.clock)
+    }
+
+    fn upgrade_inputs(&self) -> Option<UpgradeInputs> {
+        let (location, object) = (&self.snapshot.location, &self.snapshot.object);
+        if let Some(dry_run) = &location.dry_run {
+            return Some(dry_run.inputs(object));
+        }
+        let catalog = location.catalog();
+        let class = catalog.class(self.snapshot.class.as_str())?;
+        // If the database cannot be read, the commit of the upgrade fails too.
+        let earlier = DryRun::of_object(&location.partition, class, object).ok()??;
+        Some(earlier.inputs(object))
     }
 
     fn journal(&self) -> Option<Arc<Journal>> {

@@ -3,7 +3,8 @@
 //!
 //! Conditions and fields are those of the deployed code. So a query reads the indexes of that
 //! code's state version, and first upgrades the objects that its answer depends on: those that it
-//! returns, and those whose rows no deployment has prepared. A scan depends on all objects.
+//! returns, and those whose rows no deployment has prepared. A scan depends on all objects, and so
+//! does any query if the configuration or the code of the upgrade differs from that of its dry run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -313,25 +314,39 @@ impl GroupQuery<'_> {
     }
 }
 
-/// Makes a query read the index of the current state version. For a scan, returns some of the
-/// outdated objects unless there are none; the list is empty while they are not known yet.
+/// Makes a query read the index of the current state version. If the query cannot use
+/// prepared rows, returns some of the outdated objects unless there are none; the list is empty
+/// while they are not known yet.
 fn prepare_read(
     turns: &TurnExecutor,
     name: &ClassName,
     reader: &QueryReader,
     query: &mut QueryObjects,
 ) -> Result<Option<Vec<ObjectId>>, Problem> {
-    // The other purposes are about exactly this index.
-    if query.purpose() != QueryPurpose::Objects {
+    if matches!(
+        query.purpose(),
+        QueryPurpose::IndexState | QueryPurpose::Keys
+    ) {
         return Ok(None);
     }
     let catalog = turns.locator.catalog();
     let class = find_class(&catalog, name)?;
-    query.index = class.stored_index(std::mem::take(&mut query.index));
+    // A probe is about exactly its index.
+    if query.purpose() == QueryPurpose::Objects {
+        query.index = class.stored_index(std::mem::take(&mut query.index));
+    }
 
-    let Some(index) = class.state_version_index().filter(|_| query.is_scan) else {
+    let Some(index) = class.state_version_index() else {
         return Ok(None);
     };
+    if !query.is_scan {
+        // No dry run has seen the hook of a canary, or a configuration that was set afterwards.
+        if class.canary.is_none() && !turns.classes.odgm.catalog().has_untried_config(name) {
+            return Ok(None);
+        }
+        let prepared = reader.prepared_objects(&query.index, CONCURRENT_UPGRADES)?;
+        return Ok((!prepared.is_empty()).then_some(prepared));
+    }
     Ok(
         match reader.outdated_objects(&index, &[], CONCURRENT_UPGRADES)? {
             Some(outdated) if outdated.is_empty() => None,

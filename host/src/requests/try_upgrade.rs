@@ -1,12 +1,14 @@
 //! Tries the upgrade hook of a version that is not deployed yet, on the objects of one partition.
 //!
 //! The hook runs on a snapshot, beside the turns of its object, and nothing of it is committed. The
-//! partition only gets the index rows that the object will have after its upgrade.
+//! partition only gets the index rows that the object will have after its upgrade. See
+//! [`crate::turn::dry_run`] for why the upgrade gives the same rows.
 
-use bytes::Bytes;
+use std::collections::BTreeMap;
+
 use futures::future::try_join_all;
 use oprc_odgm::{PrepareRows, TriedUpgrade};
-use oprc_types::catalog::{GivenUpFields, Index};
+use oprc_types::catalog::{Class, GivenUpFields, Index};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::limits::MIB;
@@ -19,10 +21,11 @@ use crate::executor::TurnExecutor;
 use crate::executor::idle_upgrades::CONCURRENT_UPGRADES;
 use crate::executor::state_upgrade::{explain, run_hook};
 use crate::problems::is_unfinished;
+use crate::turn::dry_run::DryRun;
 use crate::turn::object_location::check_class;
 use crate::turn::snapshot::TurnSnapshot;
 
-/// The outdated objects that one request examines. Their rows are one log entry.
+/// The outdated objects that one request examines. Their rows are usually one log entry.
 const OBJECTS_MAX: usize = 256;
 /// A request begins no further hooks once their results have this size, or after this time.
 const RESULT_BYTES_MAX: usize = MIB;
@@ -55,40 +58,81 @@ pub(crate) async fn try_upgrade(
         next: Some(last.position.clone()),
     };
 
-    // The hook can read the configuration in the settings, and its success depends on the consent.
-    let given_up = next.state.as_ref().and_then(|it| it.given_up.as_ref());
-    let given_up = given_up.map(GivenUpFields::encode_to_vec);
-    let settings = next.settings.encode_to_vec();
-    let hook = Digest::of(&[&next.digest[..], &settings, &given_up.unwrap_or_default()].concat());
-    let hook = Bytes::from(hook.to_string());
-    let unprepared = outdated.iter().filter(|it| it.prepared_by != hook);
-    let unprepared: Vec<_> = unprepared.collect();
+    // The configuration must be at least as new as the beginning of the deployment.
+    turns.classes.odgm.catalog().catch_up().await;
     let name = ClassName::parse(&next.name)?;
     let class = turns.classes.load_planned(&name, next).await?;
-    let mut rows = PrepareRows {
-        indexes: next.stored_indexes(),
-        hook,
-        upgrades: Vec::new(),
-        is_serving: request.is_serving,
-    };
-    for objects in unprepared.chunks(CONCURRENT_UPGRADES) {
-        let run = |id| try_on(turns, &class, id, &rows.indexes, request.skips_failures);
-        let upgrades = try_join_all(objects.iter().map(|object| run(&object.id))).await?;
-        rows.upgrades.extend(upgrades.into_iter().flatten());
+    let fresh = DryRun::new(&hook_digest(next, &class), partition.now_ms());
+    let catalog = turns.locator.catalog();
+    let serving = catalog.class(&next.name).filter(|_| request.is_serving);
 
-        if rows.encoded_len() >= RESULT_BYTES_MAX || Instant::now() >= until {
-            tried.next = objects.last().map(|last| last.position.clone());
+    let mut unprepared = Vec::new();
+    for object in &outdated {
+        if DryRun::decode(&object.prepared_by).is_some_and(|it| it.hook == fresh.hook) {
+            continue;
+        }
+        // The serving hook may remain, and then needs the clock and the random numbers of its rows.
+        let earlier = serving.map(|serving| DryRun::of_object(&partition, serving, &object.id));
+        let mut dry_run = earlier.transpose()?.flatten().unwrap_or(fresh);
+        dry_run.hook = fresh.hook;
+        unprepared.push((object, dry_run));
+    }
+    drop(catalog);
+
+    let indexes = next.stored_indexes();
+    let mut results: BTreeMap<DryRun, Vec<TriedUpgrade>> = BTreeMap::new();
+    let mut result_bytes = 0;
+    for objects in unprepared.chunks(CONCURRENT_UPGRADES) {
+        let runs = objects.iter().map(|(object, dry_run)| {
+            let skips_failures = request.skips_failures;
+            try_on(
+                turns,
+                &class,
+                &object.id,
+                *dry_run,
+                &indexes,
+                skips_failures,
+            )
+        });
+        let upgrades = try_join_all(runs).await?;
+        for ((_, dry_run), upgrade) in objects.iter().zip(upgrades) {
+            let Some(upgrade) = upgrade else { continue };
+            result_bytes += upgrade.encoded_len();
+            tried.objects += u64::from(!upgrade.is_unknown);
+            results.entry(*dry_run).or_default().push(upgrade);
+        }
+
+        if result_bytes >= RESULT_BYTES_MAX || Instant::now() >= until {
+            tried.next = objects.last().map(|(last, _)| last.position.clone());
             break;
         }
         tokio::task::yield_now().await; // a short hook waits for nothing
     }
 
-    let known = rows.upgrades.iter().filter(|upgrade| !upgrade.is_unknown);
-    tried.objects = known.count() as u64;
-    if !rows.upgrades.is_empty() {
+    for (dry_run, upgrades) in results {
+        let rows = PrepareRows {
+            indexes: indexes.clone(),
+            hook: dry_run.encode(),
+            upgrades,
+            is_serving: request.is_serving,
+        };
         partition.prepare_rows(next.id, rows).await?;
     }
     Ok(tried)
+}
+
+/// The digest of the code, the settings and the configuration of the hook of `next`, and of the
+/// consent on which its success depends.
+fn hook_digest(next: &Class, loaded: &LoadedClass) -> Digest {
+    let given_up = next.state.as_ref().and_then(|it| it.given_up.as_ref());
+    let mut parts = vec![
+        next.digest.to_vec(),
+        next.settings.encode_length_delimited_to_vec(),
+    ];
+    parts.extend(given_up.map(GivenUpFields::encode_length_delimited_to_vec));
+    let config = loaded.config.entries.iter();
+    parts.extend(config.map(prost::Message::encode_length_delimited_to_vec));
+    Digest::of(&parts.concat())
 }
 
 /// What the hook would do to the indexed fields of an object. `None` if it is deleted.
@@ -96,10 +140,12 @@ async fn try_on(
     turns: &TurnExecutor,
     class: &LoadedClass,
     object: &ObjectId,
+    dry_run: DryRun,
     indexes: &[Index],
     skips_failures: bool,
 ) -> Result<Option<TriedUpgrade>, Problem> {
-    let snapshot = planned_snapshot(turns, class, object)?;
+    let mut snapshot = planned_snapshot(turns, class, object)?;
+    snapshot.location.dry_run = Some(Box::new(dry_run));
     if snapshot.head.is_none() {
         return Ok(None);
     }

@@ -8,6 +8,7 @@
 //! before anything leaves a turn that is not committed. After a failure, the [`retry_policy`]
 //! decides whether the work runs again. The sender of a request gets one of the [`replies`].
 
+pub(crate) mod dry_run;
 pub(crate) mod idempotency;
 pub(crate) mod lifetime;
 pub(crate) mod message_clients;

@@ -15,6 +15,7 @@ use crate::components::class_registry::not_found;
 use oprc_types::version::Feature;
 use oprc_types::wire::Invoke;
 
+use super::dry_run::DryRun;
 use super::outcome_shares::OutcomeShares;
 
 /// While something waits for a commit, this often the host checks that it can still decide one.
@@ -33,6 +34,8 @@ pub(crate) struct ObjectLocation {
     pub(crate) lifetime_since_ms: u64,
     /// Whether the active cluster version has [`Feature::ValueExpiry`].
     pub(crate) has_value_expiry: bool,
+    /// Set while a deployment tries its upgrade hook on the object.
+    pub(crate) dry_run: Option<Box<DryRun>>,
     pub(crate) partition: Arc<Partition>,
     pub(crate) shares: Arc<OutcomeShares>,
     views: watch::Receiver<Arc<CatalogView>>,
@@ -206,6 +209,7 @@ impl ObjectLocator {
             expire_after_hours: deployed.map_or(0, |class| class.settings.expire_after_hours),
             lifetime_since_ms,
             has_value_expiry: catalog.version().has(Feature::ValueExpiry),
+            dry_run: None,
             partition,
             views: self.odgm.catalog().watch(),
         }

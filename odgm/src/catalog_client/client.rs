@@ -102,6 +102,13 @@ impl Catalog {
         self.shared.with(|state| state.class_config(class.as_str()))
     }
 
+    /// Whether a value or secret of a class has changed since its last deployment began, and so
+    /// after the dry run of its state migration.
+    pub fn has_untried_config(&self, class: &ClassName) -> bool {
+        self.shared
+            .with(|state| state.has_untried_config(class.as_str()))
+    }
+
     /// Like [`Self::class_config`], for the code that will read them. `None` if this code was
     /// replaced or removed: it must not get later secrets. The check and the read see the same
     /// content.

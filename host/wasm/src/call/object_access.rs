@@ -19,7 +19,7 @@ use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
 use crate::journal::GeneratedUuids;
-use crate::journal::{Answer, ClockReadings, ClockUse, EffectList, Journal};
+use crate::journal::{Answer, ClockReadings, ClockUse, EffectList, Journal, UpgradeInputs};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other
 /// objects, messages and HTTP.
@@ -198,6 +198,11 @@ pub trait ObjectAccess: Any + Send {
 
     /// Where the run of a live method notes its readings of the clock.
     fn clock_use(&self) -> Option<&ClockUse> {
+        None
+    }
+
+    /// The clock and the random numbers of an upgrade hook that runs in a dry run, or after one.
+    fn upgrade_inputs(&self) -> Option<UpgradeInputs> {
         None
     }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use futures::channel::oneshot;
 use hyper::Method;
-use oprc_types::catalog::ClassLimits;
+use oprc_types::catalog::{ClassLimits, UPGRADE_METHOD};
 use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::wire::LogStream;
@@ -176,7 +176,12 @@ impl WasiView for StoreData {
                 [LogStream::Stdout, LogStream::Stderr]
                     .map(|stream| GuestOutput::new(logger.clone(), stream, workflow.clone()))
             });
-            Box::new(wasi_ctx(output.clone(), &*self.access, workflow.as_ref()))
+            Box::new(wasi_ctx(
+                output.clone(),
+                &self.call,
+                &*self.access,
+                workflow.as_ref(),
+            ))
         });
         let table = &mut self.table;
         WasiCtxView { ctx, table }
@@ -430,6 +435,7 @@ impl StoreData {
 /// `imports/config.rs` has the environment, and each socket has a context of its own.
 fn wasi_ctx(
     [stdout, stderr]: [GuestOutput; 2],
+    call: &CallContext,
     access: &dyn ObjectAccess,
     workflow: Option<&WorkflowEnvironment>,
 ) -> WasiCtx {
@@ -447,6 +453,10 @@ fn wasi_ctx(
         seed_random_numbers(&mut wasi, journal.seed());
         wasi.wall_clock(WallClock(journal.clone(), readings))
             .monotonic_clock(MonotonicClock::new(journal));
+    } else if call.method.as_str() == UPGRADE_METHOD
+        && let Some(inputs) = access.upgrade_inputs()
+    {
+        inputs.install(&mut wasi);
     } else {
         wasi.wall_clock(UnrecordedClock(access.clock_use().cloned(), readings));
     }

@@ -20,6 +20,7 @@ mod response_journal;
 mod response_journal_tests;
 mod response_record;
 mod turn_journal;
+mod upgrade_inputs;
 mod workflow_environment;
 
 pub use self::clock_readings::ClockReadings;
@@ -32,5 +33,6 @@ pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
 pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};
 pub use self::turn_journal::{Asked, Clock, Journal, Question, hash_parts, stored_effects};
+pub use self::upgrade_inputs::UpgradeInputs;
 pub use self::workflow_environment::WorkflowEnvironment;
 pub(crate) use event_order::{Event, EventOrder};

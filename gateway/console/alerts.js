@@ -12,6 +12,7 @@ export function alerts(cluster) {
     ...cluster.warnings,
     ...cluster.placement_warnings,
     ...cluster.suspended,
+    ...(cluster.index_warnings ?? []),
     ...(cluster.exceeded_quotas ?? []),
     ...cluster.join_faults,
     ...cluster.worker_warnings,

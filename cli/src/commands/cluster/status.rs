@@ -61,6 +61,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
         cluster.warnings,
         cluster.placement_warnings,
         cluster.suspended,
+        cluster.index_warnings,
         cluster.exceeded_quotas,
         cluster.join_faults,
         cluster.worker_warnings,

@@ -26,6 +26,9 @@ impl ClassSettings {
         let mut settings = self.clone();
         settings.private_methods.clear();
         settings.has_authorize = false;
+        for index in &mut settings.indexes {
+            index.rules.clear();
+        }
 
         let access = settings.access.take().map(|access| ClassAccess {
             reach: None,

@@ -9,6 +9,7 @@ use oprc_types::catalog::{
 };
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{GroupId, NodeId, PartitionId};
+use oprc_types::version::Feature;
 use oprc_types::wire::{
     ConditionKind, HealthCondition, NodeStatus, ReplicaStatus, Severity, StalledReplica,
 };
@@ -60,6 +61,9 @@ pub struct ClusterDocument {
     pub placement_warnings: Vec<String>,
     /// Read-only classes and quarantined methods, each with the command that ends this.
     pub suspended: Vec<String>,
+    /// Classes whose indexes still have the rules of cluster version 32, each with the remedy.
+    #[serde(default)]
+    pub index_warnings: Vec<String>,
     /// Classes that have reached their storage quota, or their limit of waiting messages or of
     /// outcomes, for each host.
     pub exceeded_quotas: Vec<String>,
@@ -339,6 +343,7 @@ fn cluster_document(
         spare_hosts: redundancy.spare_hosts,
         warnings: redundancy.warnings(),
         suspended: view.suspension_warnings(),
+        index_warnings: index_warnings(view),
         exceeded_quotas: exceeded_quotas(reported),
         join_faults: Vec::new(),
         largest_consumers: Vec::new(),
@@ -381,6 +386,23 @@ fn partition_documents(
         }
     }
     partitions
+}
+
+/// A warning for each class with an index that a deployment would rebuild with rules.
+fn index_warnings(view: &CatalogView) -> Vec<String> {
+    if !view.version().has(Feature::IndexRules) {
+        return Vec::new();
+    }
+    let classes = view.classes.iter();
+    let outdated = classes.filter(|it| it.settings.indexes.iter().any(|index| !index.has_rules()));
+    let warnings = outdated.map(|class| {
+        format!(
+            "the indexes of class {} have the old rules, so queries can miss or misorder objects: \
+             deploy the class again (`oprc deploy`), also if it is unchanged",
+            class.name
+        )
+    });
+    warnings.collect()
 }
 
 fn exceeded_quotas(reported: &Reports) -> Vec<String> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{
-    Class, ClassSettings, Colocation, ConfigValue, InstancePolicy, MethodKind, MissedRuns,
+    Class, ClassSettings, Colocation, ConfigValue, Index, InstancePolicy, MethodKind, MissedRuns,
     Schedule, SocketMethods, StuckTurnPolicy, Trigger,
 };
 use oprc_types::limits::LIMIT_SETTINGS;
@@ -63,13 +63,34 @@ pub struct SettingChange {
 impl DeploymentPreview {
     /// The difference between the `current` version and the `checked` one.
     pub(super) fn new(current: Option<&Class>, checked: &Class, reader: &Caller) -> Self {
+        let before = current.map(settings).unwrap_or_default();
+        let mut after = settings(checked);
+        for index in current.map_or_else(Vec::new, |current| rebuilt_indexes(current, checked)) {
+            if let Some(text) = after.get_mut(&format!("index {}", index.name)) {
+                text.push_str("; is rebuilt with new rules");
+            }
+        }
         Self {
             class: checked.name.clone(),
             version: checked.version,
-            changes: changes(current.map(settings).unwrap_or_default(), settings(checked)),
+            changes: changes(before, after),
             exposure: ExposureDocument::new(checked, reader),
         }
     }
+}
+
+/// The indexes of `next` that `current` has for the same fields, but with other defaults or orders.
+fn rebuilt_indexes<'a>(current: &Class, next: &'a Class) -> Vec<&'a Index> {
+    let has_other_rules = |index: &&Index| {
+        let mut before = current.settings.indexes.iter();
+        before
+            .any(|it| it.name == index.name && it.fields == index.fields && it.rules != index.rules)
+    };
+    next.settings
+        .indexes
+        .iter()
+        .filter(has_other_rules)
+        .collect()
 }
 
 fn changes(mut before: Settings, mut after: Settings) -> Vec<SettingChange> {
@@ -108,6 +129,7 @@ fn settings(class: &Class) -> Settings {
         let mut text = index.fields.join(", ");
         text.extend(list(&index.times).map(|times| format!("; times: {times}")));
         text.extend(list(&index.words).map(|words| format!("; words: {words}")));
+        text.extend(index.is_unique.then_some("; unique"));
         texts.insert(format!("index {}", index.name), text);
     }
     for schedule in &settings.schedules {
@@ -231,7 +253,7 @@ fn trigger_text(trigger: &Trigger) -> String {
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::catalog::{ClassSettings, Index, Method};
+    use oprc_types::catalog::{ClassSettings, Method};
 
     use super::*;
 

@@ -77,8 +77,8 @@ fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {
     for warning in &cluster.placement_warnings {
         findings.push(Finding::warning(GRIDS, warning));
     }
-    for suspended in &cluster.suspended {
-        findings.push(Finding::warning(CLASSES, suspended));
+    for warning in cluster.suspended.iter().chain(&cluster.index_warnings) {
+        findings.push(Finding::warning(CLASSES, warning));
     }
     for fault in &cluster.join_faults {
         let remedy = "name current hosts in --join: a process may need them at its next start";

@@ -80,7 +80,7 @@ impl HashKeys {
 /// Takes the keys for this number of maps.
 fn skip(maps: u64) {
     for _ in 0..maps {
-        RandomState::new();
+        _ = RandomState::new();
     }
 }
 

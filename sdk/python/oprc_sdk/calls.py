@@ -186,7 +186,7 @@ class Call:
         bound = _declared(cls, name).bind(*args, **kwargs)
         convert = _external_arguments if is_external else _arguments
         try:
-            self.payload = json_text.write(convert(bound, bool(kwargs) and not args))
+            self.payload = json_text.write(convert(bound))
         except ValueMismatch as error:
             raise error.within(name) from None
 
@@ -218,19 +218,16 @@ def _tree(hint: Any, value: Any) -> Any:
     return passing(codec_of(hint).encode, value)
 
 
-def _arguments(bound: inspect.BoundArguments, is_by_name: bool) -> Any:
-    """Returns the JSON of the arguments: an array, or an object if their order does not suffice."""
-    parameters = bound.signature.parameters
+def _arguments(bound: inspect.BoundArguments) -> Any:
+    """Returns the JSON of the arguments, by name. They keep the order of their declaration, by
+    which the host recognises a step that has recorded them by position.
+    """
     converted = each(
-        parameters.items(), lambda name, one: (name, _argument(one, bound.arguments)), "({})"
+        bound.signature.parameters.items(),
+        lambda name, one: (name, _argument(one, bound.arguments)),
+        "({})",
     )
-    trees = {name: tree for name, tree in converted if tree is not _ABSENT}
-
-    has_gap = list(trees) != list(parameters)[: len(trees)]
-    has_keywords = any(parameters[name].kind >= inspect.Parameter.KEYWORD_ONLY for name in trees)
-    if is_by_name or has_gap or has_keywords:
-        return {wit_name(name): tree for name, tree in trees.items()}
-    return list(trees.values())
+    return {wit_name(name): tree for name, tree in converted if tree is not _ABSENT}
 
 
 def _argument(parameter: inspect.Parameter, given: dict[str, Any]) -> Any:
@@ -250,7 +247,9 @@ def _argument(parameter: inspect.Parameter, given: dict[str, Any]) -> Any:
         return _ABSENT
 
 
-def _external_arguments(bound: inspect.BoundArguments, is_by_name: bool) -> Any:
+def _external_arguments(bound: inspect.BoundArguments) -> Any:
+    """Returns the JSON of the arguments: by name, unless a worker could not take them by name."""
+
     def argument(name: str, value: Any) -> tuple[str, Any]:
         hint = bound.signature.parameters[name].annotation
         is_untyped = hint in (Any, list[Any], dict[str, Any])
@@ -258,7 +257,8 @@ def _external_arguments(bound: inspect.BoundArguments, is_by_name: bool) -> Any:
 
     bound.arguments.update(each(list(bound.arguments.items()), argument, "({})"))
     bound.apply_defaults()
-    if bound.kwargs or is_by_name:
+    kinds = {parameter.kind for parameter in bound.signature.parameters.values()}
+    if bound.kwargs or kinds <= {inspect.Parameter.POSITIONAL_OR_KEYWORD}:
         return plain({wit_name(name): value for name, value in bound.arguments.items()})
     return plain(bound.args)
 

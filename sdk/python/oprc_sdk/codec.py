@@ -23,7 +23,7 @@ PathOf = Callable[[int], str]
 
 # Whether the value is an argument or a result; see `passing`.
 is_passing = ContextVar("is_passing", default=False)
-# Whether a passed record may have members that its type does not declare; see `tolerantly`.
+# Whether another class has written the value; see `as_foreign`.
 is_tolerant = ContextVar("is_tolerant", default=False)
 
 
@@ -51,6 +51,13 @@ def tolerantly(decode: Callable[[], Any]) -> Any:
     """
     with suppress(ValueMismatch):
         return decode()
+    return as_foreign(decode)
+
+
+def as_foreign(decode: Callable[[], Any]) -> Any:
+    """Decodes what another class has written. A record can have members that its type does not
+    declare, and can spell the declared members as another language does.
+    """
     before = is_tolerant.set(True)
     try:
         return decode()
@@ -118,6 +125,10 @@ class Codec:
         """The types of JSON that it can be stored as."""
         return {"array"}
 
+    def comparison_kinds(self) -> set[str]:
+        """Scalars of one kind, such as `number`, can be compared. Other types have no kind."""
+        return set()
+
     def fits(self, value: Any) -> bool:
         """Whether a value has the type, without looking at what it contains."""
         raise NotImplementedError
@@ -125,6 +136,10 @@ class Codec:
     def schema(self, definitions: Schema) -> Schema:
         """Returns the JSON Schema. Adds the types that it refers to to `definitions`."""
         raise NotImplementedError
+
+    def has_required_members(self, tree: Any) -> bool:
+        """Whether `tree`, or one of its members, is read as a record with a required member."""
+        return False
 
     def encode(self, value: Any, depth: int = 0) -> Any:
         """Returns the JSON of a value."""

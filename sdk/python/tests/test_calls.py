@@ -39,6 +39,7 @@ class Stock:
     def label(self, text: str | None = None, size: int = 2) -> Line: ...
     def note(self, text: str | None, *marks: int) -> None: ...
     def restock(self, line: Line) -> None: ...
+    def weigh(self) -> tuple[float, list[float]]: ...
 
 
 class HostError(Exception):
@@ -114,7 +115,7 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(
             self.calls,
             [
-                ("Stock/apple", "take-all", b'[{"unit_price":4},2]'),
+                ("Stock/apple", "take-all", b'{"line":{"unit_price":4},"count":2}'),
                 ("Stock", "take-all", b'{"line":{"unit_price":4},"count":2}'),
             ],
         )
@@ -124,7 +125,7 @@ class CallsTest(unittest.TestCase):
         remote(Stock, "apple").label(None)
         remote(Stock, "apple").label("a")
         remote(Stock, "apple").note(None, 1, 2)
-        sent = [b'{"size":2}', b'["a",2]', b"[null,[1,2]]"]
+        sent = [b'{"size":2}', b'{"text":"a","size":2}', b'{"text":null,"marks":[1,2]}']
         self.assertEqual([call[2] for call in self.calls], sent)
 
     def test_result_of_another_type_is_an_error(self) -> None:
@@ -136,13 +137,35 @@ class CallsTest(unittest.TestCase):
         self.answer = b'{"unit_price":5,"currency":"EUR"}'
         self.assertEqual(remote(Stock, "apple").label(), Line(5))
 
+    def test_integer_in_a_result_is_not_rounded(self) -> None:
+        for self.answer in (b"[9007199254740993,[]]", b"[1,[9007199254740993]]"):
+            with self.assertRaisesRegex(TypeError, "would round the integer 9007199254740993"):
+                remote(Stock, "apple").weigh()
+        self.answer = b"[9223372036854776000,[9223372036854775808]]"
+        self.assertEqual(remote(Stock, "apple").weigh(), (2.0**63, [2.0**63]))
+
+    def test_found_member_in_another_spelling_is_not_lost(self) -> None:
+        @dataclass
+        class Offer:
+            unit_price: int = 0
+
+        @dataclass
+        class Shop:
+            offers: list[Offer]
+
+        offers = [{"unitPrice": 1}, {"unit-price": 2, "currency": "EUR"}]
+        found = {"id": "o", "version": 3, "fields": {"offers": offers}}
+        self.answer = json.dumps({"items": [found], "next": None})
+        [item] = find(Shop, fields=["offers"]).items
+        self.assertEqual(item.fields, {"offers": [Offer(1), Offer(2)]})
+
     def test_message_has_only_declared_members(self) -> None:
         @dataclass
         class Purchase(Line):
             margin: int
 
         message(Stock, "apple").restock(Purchase(4, 1))
-        self.assertEqual(self.calls[0][2], b'[{"unit_price":4}]')
+        self.assertEqual(self.calls[0][2], b'{"line":{"unit_price":4}}')
 
     def test_argument_of_another_type_is_rejected(self) -> None:
         for price in ("1", 0.5, True):

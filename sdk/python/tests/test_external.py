@@ -34,7 +34,8 @@ class ExternalTest(unittest.TestCase):
 
     def test_call_goes_to_the_running_class_and_has_the_declared_types(self) -> None:
         self.assertEqual(workers.fit_line([1.5], window_size=3), Line(2.0))
-        self.call.assert_called_once_with("UnitTest", "fit-line", b"[[1.5],3]")
+        sent = b'{"readings":[1.5],"window-size":3}'
+        self.call.assert_called_once_with("UnitTest", "fit-line", sent)
         self.assertIsNone(workers.reset())
 
     def test_result_of_another_type_is_an_error(self) -> None:
@@ -50,10 +51,11 @@ class ExternalTest(unittest.TestCase):
             workers.reset()
 
         external(Workers, "Sensor").reset()
-        self.call.assert_called_once_with("Sensor", "reset", b"[]")
+        self.call.assert_called_once_with("Sensor", "reset", b"{}")
 
     def test_only_its_own_class_starts_a_task(self) -> None:
-        self.assertEqual(task_call(workers.fit_line, ([1.5],), {}).payload, b"[[1.5],2]")
+        sent = b'{"readings":[1.5],"window-size":2}'
+        self.assertEqual(task_call(workers.fit_line, ([1.5],), {}).payload, sent)
         with self.assertRaisesRegex(TypeError, "only a method of Other"):
             task_call(external(Workers, "Other").reset, (), {})
 

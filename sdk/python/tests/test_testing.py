@@ -76,7 +76,8 @@ class TestingTest(unittest.TestCase):
         self.assertEqual(others, [first, first])
         path, key, body = first
         self.assertEqual(
-            (path, body), ("/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all", '[5,"x"]')
+            (path, body),
+            ("/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all", '{"count":5,"note":"x"}'),
         )
         self.assertTrue(key)
 

@@ -39,6 +39,8 @@ pub struct MethodEntry {
     pub public_options: &'static [&'static str],
     pub is_private: bool,
     pub is_reply: bool,
+    /// The names of its parameters, in order.
+    pub params: &'static [&'static str],
     /// Returns its member `schema` in `oprc:classes`.
     pub schema: fn() -> Json,
     /// Runs it with the JSON of each argument. Returns the JSON of its result or its own error.

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
 use crate::failure::abort;
-use crate::json;
+use crate::{foreign, json};
 
 /// The number of characters that an error quotes from the JSON parser. The parser can repeat a
 /// whole value of another class.
@@ -51,45 +51,11 @@ pub(crate) fn parse<T: DeserializeOwned>(what: impl Display, json: &[u8]) -> Res
 }
 
 /// Like [`parse`], for what a callee has returned. The callee can have more members than `T`. But
-/// one that `T` only spells differently is an error: serde would skip it, and use `None`.
+/// a member that `T` only spells differently is an error, and so is an integer that `T` rounds.
 pub(crate) fn parse_answer<T: Value>(what: impl Display, json: &[u8]) -> Result<T, String> {
     let value = parse::<T>(&what, json)?;
-    let own = serde_json::to_vec(&value).unwrap_or_default();
-    if own == json {
-        return Ok(value);
-    }
-
-    let [received, own] = [json, &own].map(|json| serde_json::from_slice(json).unwrap_or_default());
-    match respelled_member(&received, &own) {
-        None => Ok(value),
-        Some((received, own)) => Err(format!(
-            "{what} has the member `{received}`, which {} spells `{own}`; use the callee's \
-             spelling, such as with #[serde(rename_all = \"camelCase\")] or \"kebab-case\"",
-            type_name::<T>()
-        )),
-    }
-}
-
-/// Finds a member of `received` that `own` has only in another spelling. Returns both names.
-fn respelled_member<'j>(received: &'j Json, own: &'j Json) -> Option<(&'j str, &'j str)> {
-    let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
-    match (received, own) {
-        (Json::Array(received), Json::Array(own)) => {
-            let mut pairs = received.iter().zip(own);
-            pairs.find_map(|(received, own)| respelled_member(received, own))
-        }
-        (Json::Object(received), Json::Object(own)) => {
-            received.iter().find_map(|(name, member)| {
-                if let Some(own) = own.get(name) {
-                    return respelled_member(member, own);
-                }
-                let mut unfilled = own.keys().filter(|own| !received.contains_key(*own));
-                let own = unfilled.find(|own| letters(own) == letters(name))?;
-                Some((name.as_str(), own.as_str()))
-            })
-        }
-        _ => None,
-    }
+    foreign::check_kept(json, &value).map_err(|loss| format!("{what} {loss}"))?;
+    Ok(value)
 }
 
 /// Writes each whole number that a float holds exactly without a fraction.

@@ -17,7 +17,7 @@ import {
   type PublicMark,
 } from "../src/declaration.js";
 import { kebab, letters } from "../src/names.js";
-import type { MethodTypes, ParamType } from "../src/passed.js";
+import { isUnnamed, type MethodTypes, type ParamType } from "../src/passed.js";
 import type { StateSchema } from "../src/state.js";
 import type { Schema } from "../src/values.js";
 import { checkAtomicCalls } from "./atomic_calls.js";
@@ -570,10 +570,11 @@ class Reader {
 
 /**
  * Adds `types` to those with which a method is called. A call does not know its source line,
- * so different ones can be told apart only by its values, and only if all are plain JSON.
+ * so different ones can be told apart only by its values, and only if all are plain JSON. Values
+ * do not tell which name a parameter has.
  */
 function reconciled(known: CalleeTypes, types: MethodTypes): CalleeTypes {
-  if (known === AMBIGUOUS) return known;
+  if (known === AMBIGUOUS || known.some((it) => haveOtherNames(it, types))) return AMBIGUOUS;
   const withoutLabels = (key: string, value: unknown) =>
     typeof value !== "object" && ["name", "description", "default"].includes(key)
       ? undefined
@@ -583,6 +584,14 @@ function reconciled(known: CalleeTypes, types: MethodTypes): CalleeTypes {
   const isPlain = !/"format":"(?!undefined)|"class":"|"isRest":true/.test(added + texts.join());
   return isPlain || known.length === 0 ? [...known, types] : AMBIGUOUS;
 }
+
+/** Whether two declarations of a method give different names to the parameter at a position. */
+const haveOtherNames = (one: MethodTypes, other: MethodTypes) =>
+  one.params.some((param, index) => {
+    const rival = other.params[index];
+    const areNamed = rival && !isUnnamed(param, index) && !isUnnamed(rival, index);
+    return areNamed && letters(param.name) !== letters(rival.name);
+  });
 
 /** The value of an option, if the options are written as an object literal. */
 function optionOf(options: TS.Expression | undefined, wanted: string): TS.Expression | undefined {

@@ -110,7 +110,7 @@ export class Declaration {
     const types = own(own(this.callees, className), name) ?? own(this.callees[ANY_CLASS], name);
     if (types === AMBIGUOUS) {
       throw new ValueError(
-        `the project calls ${name} with different types; use one interface for ${className} in all calls, and write its name as a literal`,
+        `the project calls ${name} with different types or parameter names; use one interface for ${className} in all calls, and write its name as a literal`,
       );
     }
     if (!types) return UNTYPED;

@@ -23,3 +23,15 @@ export function kebab(name: string): string {
 
 /** What the server compares if no name matches exactly. Names with the same letters clash. */
 export const letters = (name: string): string => kebab(name).replaceAll("-", "");
+
+const unspelled = (name: string) => name.replace(/[-_]/g, "").toLowerCase();
+
+/**
+ * The only key of `object` that differs from `name` at most by case, `-` and `_`, such as
+ * `unitPrice` for `unit_price`.
+ */
+export function spellingIn(object: object | null | undefined, name: string): string | undefined {
+  const wanted = unspelled(name);
+  const keys = Object.keys(object ?? {}).filter((key) => unspelled(key) === wanted);
+  return keys.length === 1 ? keys[0] : undefined;
+}

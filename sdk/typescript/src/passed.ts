@@ -5,7 +5,7 @@
 // and its *carrier* in WIT, in which QuickJS passes it to and from the component.
 import { named, shown, ValueError, within } from "./errors.js";
 import { parse, plain, stringify, type Json, type JsonObject } from "./json.js";
-import { camel } from "./names.js";
+import { spellingIn } from "./names.js";
 import { outcomeConverter } from "./outcome.js";
 import { textCodec, type TextCodec } from "./text_codec.js";
 import {
@@ -28,6 +28,10 @@ export interface ParamType {
   /** The schema of `T`, if the parameter is an `Outcome<T>`. */
   outcome?: Schema;
 }
+
+/** Whether the build has made up the name of a parameter, which the source destructures. */
+export const isUnnamed = ({ name }: ParamType, index: number): boolean =>
+  name === `arg${index + 1}`;
 
 /** The types that a method has in TypeScript. */
 export interface MethodTypes {
@@ -156,6 +160,7 @@ export class PassedMethod {
   /** Undefined if it returns nothing. */
   readonly result: PassedType | undefined;
   readonly error: PassedType;
+  #hasUnnamedParam: boolean;
 
   /** `isForeign` says that the method is not one of this project, and so can have any language. */
   constructor(
@@ -173,6 +178,7 @@ export class PassedMethod {
         ? convertedType(outcomeConverter(replies, param.outcome))
         : passedType(codec, param.schema, $defs, true),
     }));
+    this.#hasUnnamedParam = params.some(isUnnamed);
     this.result = result && passedType(codec, result, $defs);
     this.error =
       error && !isOpen(error) ? jsonType(textCodec(codec, error)) : convertedType(ANY_ERROR);
@@ -196,8 +202,12 @@ export class PassedMethod {
   }
 
   /**
-   * The JSON of the arguments of a call. An optional one that is `undefined` is left out, because
-   * `null` is a value. If another one follows it, the arguments go by their names.
+   * The JSON of the arguments of a call, by name. They keep the order of their declaration, by
+   * which the host recognises a step that has recorded them by position. An optional argument that
+   * is `undefined` is left out, because `null` is a value.
+   *
+   * A destructured parameter has no name that the callee could know, so such a method gets its
+   * arguments by position.
    */
   argumentsText(args: unknown[]): string {
     const { params } = this;
@@ -214,7 +224,7 @@ export class PassedMethod {
         : [{ name, text: named(`(${name})`, () => type.stringify(args[index])) }],
     );
     const hasGap = given.some(({ name }, index) => name !== params[index].name);
-    return hasGap
+    return hasGap || !this.#hasUnnamedParam
       ? `{${given.map(({ name, text }) => `${JSON.stringify(name)}:${text}`).join(",")}}`
       : `[${given.map(({ text }) => text).join(",")}]`;
   }
@@ -248,7 +258,7 @@ function isKept(given: Json, kept: Json | undefined): boolean {
   if (typeof given !== "object") return kept !== undefined;
   const members = kept as JsonObject | undefined;
   return Object.entries(given).every(([name, part]) =>
-    isKept(part, own(members, name) ?? own(members, camel(name))),
+    isKept(part, own(members, name) ?? own(members, spellingIn(members, name) ?? name)),
   );
 }
 

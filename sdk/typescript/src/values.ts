@@ -21,7 +21,7 @@ import {
   type JsonObject,
   type Members,
 } from "./json.js";
-import { camel } from "./names.js";
+import { spellingIn } from "./names.js";
 import { declaredMembers, fullestResult, isRecordLike, preferAssignable } from "./structural.js";
 
 /**
@@ -131,8 +131,9 @@ export class Codec {
   }
 
   /**
-   * A codec for what a class in any language has returned. It also reads the JSON of a record of
-   * WIT, and rejects an integer that a `number` would round.
+   * A codec for what a class in any language has returned. It also reads members in the spelling
+   * of that language and the JSON of a record of WIT, and rejects an integer that a `number` would
+   * round.
    */
   static forReplies(definitions?: Definitions, classes?: ValueClasses): Codec {
     const codec = Codec.forPassing(definitions, classes);
@@ -273,7 +274,7 @@ export class Codec {
         const isCase =
           only !== undefined && other === undefined && Object.keys(members).length === 0;
         return isCase
-          ? Object.assign(decoded, { [this.#declaredName(schema, only)]: undefined })
+          ? Object.assign(decoded, { [this.#declaredName(schema, object, only)]: undefined })
           : decoded;
       }
       default:
@@ -282,8 +283,8 @@ export class Codec {
   }
 
   /**
-   * A record has `unit-price` for the member `unitPrice`, and `null` for an optional member that is
-   * absent.
+   * Another language can have `unit-price` or `unit_price` for the member `unitPrice`, and `null`
+   * for an optional member that is absent.
    */
   #fromRecord(schema: Schema, json: JsonObject): JsonObject {
     const { properties, required } = schema;
@@ -291,15 +292,20 @@ export class Codec {
     const isAbsent = ([name, member]: [string, Json]) =>
       member === null && isOptional(name) && !this.#allowsNull(properties![name]);
     const members = Object.entries(json).map(([name, member]): [string, Json] => [
-      this.#declaredName(schema, name),
+      this.#declaredName(schema, json, name),
       member,
     ]);
+    if (new Set(members.map(([name]) => name)).size < members.length) {
+      throw new ValueError(`a member has two spellings in ${shown(json)}`);
+    }
     return Object.fromEntries(members.filter((member) => !isAbsent(member)));
   }
 
-  #declaredName({ properties }: Schema, name: string): string {
-    const isRenamed = name.includes("-") && !own(properties, name) && own(properties, camel(name));
-    return isRenamed ? camel(name) : name;
+  /** The name under which a type declares the member `name` of `json`, or else `name`. */
+  #declaredName({ properties }: Schema, json: JsonObject, name: string): string {
+    if (!properties || own(properties, name)) return name;
+    const declared = spellingIn(properties, name);
+    return declared === undefined || Object.hasOwn(json, declared) ? name : declared;
   }
 
   #allowsNull(schema: Schema): boolean {
@@ -421,10 +427,13 @@ export class Codec {
 
   /** The branches that can read `json`. */
   #readers(branches: Schema[], json: Json): Schema[] {
-    return this.#likely(
-      branches.filter((branch) => this.#accepts(branch, json)),
-      json,
-    );
+    const readers = branches.filter((branch) => this.#accepts(branch, json));
+    // `#likely` compares the exact names of members.
+    const respells = (branch: Schema) =>
+      isPlainObject(json) &&
+      Object.keys(json).some((name) => this.#declaredName(branch, json, name) !== name);
+    const hasOtherSpelling = this.#readsRecords && readers.length > 1 && readers.some(respells);
+    return hasOtherSpelling ? readers : this.#likely(readers, json);
   }
 
   #encodeAny(value: unknown, depth: number): Json {

@@ -76,14 +76,51 @@ test("arguments and results are converted by their declared types", () => {
   );
   assert.deepEqual(result, { unitPrice: 12345678901234567890n });
   assert.deepEqual(calls, [
-    ["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unitPrice":5},"AQ=="]'],
+    [
+      "invoke",
+      { class: "Stock", id: "apple" },
+      "take-all",
+      '{"line":{"unitPrice":5},"data":"AQ=="}',
+    ],
   ]);
 });
 
-test("an optional member of a record of WIT is not lost", () => {
+test("a member in the spelling of another language is not lost", () => {
+  const spellings = ["lastNote", "last_note", "last-note"];
+  for (const declared of spellings) {
+    const optional = record({ id: number, [declared]: string }, ["id"]);
+    const required = record({ id: number, [declared]: string }, ["id", declared]);
+    for (const result of [optional, { anyOf: [record({ id: number }, ["id"]), required] }]) {
+      declare("get", { result, error: result });
+      for (const given of spellings) {
+        const [text, expected] = [`{"id":1,"${given}":"a"}`, { id: 1, [declared]: "a" }];
+        answer = () => toBytes(text);
+        assert.deepEqual(remote<Untyped>("Stock", "apple").get(), expected);
+        answer = () => {
+          throw Object.assign(new Error("host"), { payload: { tag: "failed", val: text } });
+        };
+        assert.throws(() => remote<Untyped>("Stock", "apple").get(), { payload: expected });
+      }
+    }
+  }
+
   declare("get", { result: record({ lastNote: string }, []) });
-  answer = () => toBytes('{"last-note":"a"}');
-  assert.deepEqual(remote<Untyped>("Stock", "apple").get(), { lastNote: "a" });
+  answer = () => toBytes('{"last-note":"a","last_note":"b"}');
+  assert.throws(() => remote<Untyped>("Stock", "apple").get(), /two spellings/);
+});
+
+test("a long integer is not rounded in a member or in any", () => {
+  answer = () => toBytes('{"id":18446744073709551615}');
+  declare("get", { result: record({ id: number }, ["id"]) });
+  assert.throws(() => remote<Untyped>("Stock", "apple").get(), /id: expected number/);
+  declare("get", { result: {} });
+  assert.deepEqual(remote<Untyped>("Stock", "apple").get(), { id: 2n ** 64n - 1n });
+});
+
+test("a method with a destructured parameter gets its arguments by position", () => {
+  declare("put", { params: [{ name: "arg1", schema: record({ id: number }, ["id"]) }] });
+  remote<Untyped>("Stock", "apple").put({ id: 1 });
+  assert.equal(calls[0][3], '[{"id":1}]');
 });
 
 test("a variant of WIT keeps its case if the payload is none", () => {
@@ -209,7 +246,7 @@ test("an argument that is undefined is left out, and null is passed", () => {
   stock.put(undefined, null);
   assert.deepEqual(
     calls.map((call) => call[3]),
-    ["[1]", "[1,null]", '{"b":null}'],
+    ['{"a":1}', '{"a":1,"b":null}', '{"b":null}'],
   );
 });
 

@@ -52,7 +52,7 @@ beforeEach(() => {
 test("calls and tasks go to the running class, with their arguments by position", () => {
   assert.deepEqual(workers.fitLine(3), { slope: 2 });
   task(workers.fitLine)(4);
-  assert.deepEqual(sent, ["Sensor.fit-line[3]", "fit-line[4]"]);
+  assert.deepEqual(sent, ['Sensor.fit-line{"count":3}', 'fit-line{"count":4}']);
 });
 
 test("a result of another type is an error", () => {

@@ -49,6 +49,7 @@ async fn values_arrive_as_they_were(language: Language, components: &Components)
     generated_values_are_passed_and_stored(&class, language).await;
     stored_forms_are_written_and_read(&class, language).await;
     plain_component_is_called_with_every_type(&class).await;
+    arguments_are_matched_by_name(&class).await;
     bytes_are_passed(&class).await;
     uncaught_error_of_a_callee_keeps_its_value(&class).await;
     numbers_out_of_range_are_rejected(&class, language).await;
@@ -273,6 +274,13 @@ async fn plain_component_is_called_with_every_type(class: &Class) {
     assert_eq!(echoed, expected);
 }
 
+/// The class declares the parameters of `Types.join` in the reverse order.
+async fn arguments_are_matched_by_name(class: &Class) {
+    let caller = class.object("caller");
+    let reply = caller.invoke("joined", json!(["a", "b"])).await;
+    assert_eq!(reply.expect(200).json(), "abb");
+}
+
 /// Bytes that look like JSON must not be read as JSON.
 async fn bytes_are_passed(class: &Class) {
     for data in [&b""[..], b"\xff\0", b"\"AQ==\"", b"[1]"].map(|data| STANDARD.encode(data)) {
@@ -320,6 +328,9 @@ async fn numbers_out_of_range_are_rejected(class: &Class, language: Language) {
         let problem = object.invoke("add", json!([by])).await.problem(Code::Trap);
         assert!(problem["detail"].to_string().contains(reason), "{problem}");
     }
+    let rounded = object.invoke("multiply", json!([u64::MAX, 1])).await;
+    let rounded = rounded.problem(Code::Invalid).to_string();
+    assert!(rounded.contains("would round"), "{rounded}");
     let infinity = object
         .invoke("multiply", json!([1e308, 10]))
         .await

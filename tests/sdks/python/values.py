@@ -116,6 +116,7 @@ class Types:
     def echo_colour(self, value: Colour) -> Colour: ...
     def echo_rights(self, value: list[Right]) -> list[Right]: ...
     def echo_people(self, value: list[Person]) -> list[Person]: ...
+    def join(self, times: int, right: str, left: str) -> str: ...
 
 
 ARGUMENTS: dict[str, Any] = {
@@ -294,6 +295,9 @@ class Values:
             return repr(result) == repr((argument,) if name.endswith("_result") else argument)
 
         return [name for name, argument in ARGUMENTS.items() if is_echoed(name, argument)]
+
+    def joined(self, left: str, right: str) -> str:
+        return remote(Types, "t").join(2, right, left)
 
     def receive(self, connection: str, text: str) -> None:
         socket.send(connection, text.encode())

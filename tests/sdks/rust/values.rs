@@ -113,6 +113,7 @@ macro_rules! types {
             $(fn $method(&mut self, value: $type) -> $type;)*
             fn echo_result(&mut self, value: Case) -> (Case,);
             fn echo_bare_result(&mut self, value: Case) -> (Case,);
+            fn join(&mut self, times: u32, right: &str, left: &str) -> String;
         }
 
         fn echoed_types() -> Vec<String> {
@@ -376,6 +377,11 @@ impl Values {
     /// that have given their argument back with its type, in any spelling.
     pub fn echoed_types(&mut self) -> Vec<String> {
         echoed_types()
+    }
+
+    /// Calls `join` of the class `Types`, whose parameters the interface has in the reverse order.
+    pub fn joined(&mut self, left: &str, right: &str) -> String {
+        Types::at("t").join(2, right, left)
     }
 
     /// Sends the message of a WebSocket back: first as a binary message, then as a text.

@@ -316,6 +316,11 @@ export default class Values {
     });
   }
 
+  joined(left: string, right: string): string {
+    type Joiner = { join(times: number, right: string, left: string): string };
+    return remote<Joiner>("Types", "t").join(2, right, left);
+  }
+
   receive(connection: string, text: string): void {
     socket.send(connection, new TextEncoder().encode(text));
     socket.send(connection, text);

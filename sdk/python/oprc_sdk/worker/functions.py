@@ -14,7 +14,7 @@ from .. import json_text
 from ..codec import Codec, passing
 from ..errors import CallError, MethodError, ValueMismatch, members_of
 from ..hints import type_hints
-from ..names import letters
+from ..names import letters, wit_name
 from ..outcomes import tagged_payload
 from ..values import ANY, codec_of, further_codecs, plain
 from .native_codecs import native_codec
@@ -105,7 +105,10 @@ class Function:
         """A caller in another language has the spelling of that language."""
         if given in self._arguments:
             return given
-        return next((name for name in self._arguments if letters(name) == letters(given)), given)
+        for name in self._arguments:
+            if letters(given) in (letters(name), letters(wit_name(name))):
+                return name
+        return given
 
     def _codec(self, what: str, hint: Any) -> Codec:
         try:

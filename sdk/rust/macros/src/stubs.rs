@@ -91,8 +91,8 @@ fn stub_method(member: &Member) -> TokenStream {
         quote!(#ident: #ty)
     });
     let arguments = member.params.iter().map(|param| {
-        let (ident, is_optional) = (&param.ident, param.is_optional);
-        quote_spanned!(param.ty.span()=> .with(&#ident, #is_optional))
+        let (name, ident, is_optional) = (param.name(), &param.ident, param.is_optional);
+        quote_spanned!(param.ty.span()=> .with(#name, &#ident, #is_optional))
     });
     let target = quote_spanned!(answer.span()=> ::oprc::__private::Target<#answer>);
     let starts =

@@ -7,10 +7,11 @@ use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 use crate::failure::invalid_argument;
 use crate::value::{Value, parse, to_json};
 
-/// The body of a call: a JSON array.
+/// The body of a call: a JSON object with the arguments by name. They keep the order of their
+/// declaration, by which the host recognises a step that has recorded them by position.
 pub struct Payload {
     method: &'static str,
-    arguments: Vec<String>,
+    members: Vec<String>,
     /// The number of arguments up to the last one that must be sent.
     sent: usize,
 }
@@ -19,26 +20,27 @@ impl Payload {
     pub fn new(method: &'static str) -> Self {
         Self {
             method,
-            arguments: Vec::new(),
+            members: Vec::new(),
             sent: 0,
         }
     }
 
-    /// Adds an argument. If it `may_be_absent` and is `None`, it is sent only before another one.
+    /// Adds an argument, whose `name` is an identifier. If it `may_be_absent` and is `None`, it is
+    /// sent only before another one.
     #[must_use]
-    pub fn with(mut self, argument: &impl Serialize, may_be_absent: bool) -> Self {
+    pub fn with(mut self, name: &str, argument: &impl Serialize, may_be_absent: bool) -> Self {
         let json = to_json(format_args!("an argument of {}", self.method), argument);
         if !may_be_absent || json != "null" {
-            self.sent = self.arguments.len() + 1;
+            self.sent = self.members.len() + 1;
         }
-        self.arguments.push(json);
+        self.members.push(format!("\"{name}\":{json}"));
         self
     }
 
     pub fn finish(self) -> Vec<u8> {
-        match &self.arguments[..self.sent] {
+        match &self.members[..self.sent] {
             [] => Vec::new(),
-            sent => format!("[{}]", sent.join(",")).into_bytes(),
+            sent => format!("{{{}}}", sent.join(",")).into_bytes(),
         }
     }
 }
@@ -90,10 +92,12 @@ mod tests {
     #[test]
     fn only_optional_arguments_at_the_end_are_left_out() {
         let none = None::<u8>;
-        let payload = || Payload::new("m").with(&none, true);
+        let payload = || Payload::new("m").with("z", &none, true);
         assert_eq!(payload().finish(), b"");
-        assert_eq!(payload().with(&"a", true).finish(), br#"[null,"a"]"#);
-        assert_eq!(payload().with(&none, false).finish(), b"[null,null]");
+        let both = payload().with("b", &"a", true);
+        assert_eq!(both.finish(), br#"{"z":null,"b":"a"}"#);
+        let both = payload().with("b", &none, false);
+        assert_eq!(both.finish(), br#"{"z":null,"b":null}"#);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 use super::world::{Object, Run, Work, World, refuse, with};
 use crate::bindings::odgm::objects::{Error, Problem};
 use crate::bindings::odgm::types::{Identity, ObjectRef};
+use crate::foreign::letters;
 use crate::registry::{self, ClassEntry, Kind, MethodEntry, Public};
 use crate::turn;
 
@@ -216,10 +217,27 @@ fn run_method(
     run: Run,
     payload: &[u8],
 ) -> Result<Vec<u8>, Error> {
-    let arguments: Vec<&RawValue> = serde_json::from_slice(payload).unwrap_or_default();
-    let arguments = arguments.iter().map(|json| Some(json.get().to_owned()));
-    let body = || (method.run)(arguments.collect()).map_err(Error::Failed);
+    let arguments = arguments_of(method, payload)?;
+    let body = || (method.run)(arguments).map_err(Error::Failed);
     in_turn(class, run, body).map(String::into_bytes)
+}
+
+/// Puts the arguments of a stub into the order of the method's parameters, as the host does.
+fn arguments_of(method: &MethodEntry, payload: &[u8]) -> Result<Vec<Option<String>>, Error> {
+    let given: BTreeMap<&str, &RawValue> = serde_json::from_slice(payload).unwrap_or_default();
+    let params = || method.params.iter();
+    let mut arguments = vec![None; method.params.len()];
+    for (name, json) in given {
+        let exact = params().position(|param| *param == name);
+        let index = exact.or_else(|| params().position(|param| letters(param) == letters(name)));
+        let Some(index) = index else {
+            let known = method.params.join(", ");
+            let detail = format!("{name}: unknown parameter, expected {known}");
+            return Err(problem("invalid", &detail));
+        };
+        arguments[index] = Some(json.get().to_owned());
+    }
+    Ok(arguments)
 }
 
 /// Runs `body`. If it fails, its object is as before, and for an atomic method all objects are.

@@ -347,7 +347,7 @@ mod tests {
         let request = &received[0];
         assert!(request.starts_with("POST /api/v1/classes/C/objects/a%2Fb/invoke/take "));
         assert!(request.contains("\r\nIdempotency-Key: "));
-        assert!(request.ends_with("\r\n\r\n[2,\"x\"]"));
+        assert!(request.ends_with("\r\n\r\n{\"count\":2,\"note\":\"x\"}"));
     }
 
     #[test]

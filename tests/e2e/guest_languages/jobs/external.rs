@@ -54,7 +54,7 @@ async fn function(server: &Server, class: &Class) {
     let invoke = || object.invoke("call-external", json!(["a"]));
 
     let (reply, arguments) = tokio::join!(invoke(), worker.answer(json!({"value": "AA"})));
-    assert_eq!(arguments, json!(["a", 2]));
+    assert_eq!(arguments, json!({"text": "a", "times": 2}));
     assert_eq!(reply.ok().json(), "AA");
 
     let (reply, _) = tokio::join!(invoke(), worker.answer(json!({"value": 5})));
@@ -73,11 +73,13 @@ async fn tasks(server: &Server, class: &Class) {
     let object = class.object("owner");
 
     let workflow = start(&object, "outsourced", json!(["a"])).await;
-    assert_eq!(worker.answer(json!({"value": "AA"})).await, json!(["a", 2]));
+    let arguments = worker.answer(json!({"value": "AA"})).await;
+    assert_eq!(arguments, json!({"text": "a", "times": 2}));
     assert_result(class, &workflow, "AA").await;
 
     call(&object, "begin-external", json!(["b"])).await;
-    assert_eq!(worker.answer(json!({"value": "BB"})).await, json!(["b", 2]));
+    let arguments = worker.answer(json!({"value": "BB"})).await;
+    assert_eq!(arguments, json!({"text": "b", "times": 2}));
     assert_notes(&object, &["job:ok:BB"]).await;
 
     call(&object, "begin-external", json!(["c"])).await;

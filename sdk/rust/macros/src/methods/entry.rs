@@ -7,7 +7,7 @@ use syn::spanned::Spanned as _;
 use syn::{Error, Ident};
 
 use super::parse::{Class, Method};
-use crate::member::{Kind, Member};
+use crate::member::{Kind, Member, Param};
 use crate::types::read_as;
 
 /// What `authorize` gets as the method of a connection, and its case in the enum.
@@ -85,6 +85,7 @@ fn method_entry(class: &Ident, method: &Method) -> TokenStream {
     }
 
     let run = run(class, member, &values);
+    let params = member.params.iter().map(Param::name);
     quote! {
         #conditions
         ::oprc::__private::MethodEntry {
@@ -95,6 +96,7 @@ fn method_entry(class: &Ident, method: &Method) -> TokenStream {
             public_options: &[#(#public_options),*],
             is_private: #is_private,
             is_reply: #is_reply,
+            params: &[#(#params),*],
             schema: || {
                 ::oprc::__private::MethodSchema::default() #(#schemas)* .finish::<#answer>(#name)
             },

@@ -184,6 +184,15 @@ test("a call of another project has the types of its type argument", () => {
   expect(() => call("Other", "due")).toThrow("calls due with different types");
 });
 
+test("two declarations of a callee cannot give a parameter different names", () => {
+  const declared = read(`run() {
+    call<{ book(price: number, count: number): void }>("Order", "a");
+    call<{ book(count: number, price: number): void }>("Order", "a");
+  }`);
+  const book = () => new Call(new Declaration(declared), "Order", "book", [1, 2]);
+  expect(book).toThrow("parameter names");
+});
+
 const published = (members, types) => {
   const { methods } = read(members, { types }).classes.Probe;
   return Object.entries(methods).map(([name, method]) => publishedSchema(name, method.types));

@@ -192,6 +192,18 @@ in_both!(private_method_is_not_for_clients, {
     assert_eq!(code(forged), "denied");
 });
 
+in_both!(arguments_are_matched_by_name, {
+    #[oprc::interface(name = "Notebook")]
+    trait Reversed {
+        fn write(&mut self, text: &str, key: &str) -> Result<(), String>;
+        fn log(&mut self, misnamed: f64) -> f64;
+    }
+
+    at!(Reversed, "a").write("one", "x").unwrap();
+    assert!(at!(Notebook, "a").contents().starts_with(r#"{"x": "one"}"#));
+    assert_eq!(code(try_at!(Reversed, "a").log(1.0)), "invalid");
+});
+
 in_both!(timers_messages_and_calls_follow_their_turns, {
     let book = at!(Notebook, "a");
     assert!(!book.drop_plan());

@@ -12,15 +12,15 @@ use std::collections::BTreeSet;
 use oprc_types::catalog::Index;
 use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
-use oprc_types::wire::QueryObjects;
+use oprc_types::wire::{FieldWrite, QueryObjects};
 
-use super::keys::{EXPIRY_BIT, meets_condition};
-use super::rows::{ObjectWrite, RowWrite};
+use super::keys::meets_condition;
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
-use crate::records::{ClassIndexes, Head, TIME_PREFIX, parse_row_value};
+use crate::records::{Head, TIME_PREFIX, parse_row_value};
 use crate::storage::scan::ScanSource;
 
+/// `Feature::IndexRules`.
 const EXPIRY_SECTION: u8 = 0xe0;
 /// With more expired objects in a partition, a query waits until the timers have caught up.
 const EXPIRED_OBJECTS_MAX: usize = 256;
@@ -60,49 +60,38 @@ pub(super) fn expiry_rows(
     rows.filter_map(Result::transpose).collect()
 }
 
-/// Moves the expiry rows of an object as a write demands. `state` and `before` are from before the
-/// write. Without `keeps_fields`, the object loses the times that the write does not set.
-pub(super) fn write_expiry_rows<'a>(
+/// Whether one of these writes sets or removes the time of a field.
+pub(super) fn changes_times(writes: &[FieldWrite]) -> bool {
+    writes.iter().any(|it| it.key.starts_with(TIME_PREFIX))
+}
+
+/// The old and the new row of each field of `index` whose time `writes` change. `state` and `before`
+/// are from before the writes. Without `keeps_fields`, the object loses the times that are not
+/// written.
+pub(super) fn expiry_moves(
     state: &impl CommittedState,
-    indexes: &ClassIndexes,
-    write: ObjectWrite<'a>,
-    before: Option<Head>,
+    (class, object, before): (ClassId, &str, Option<Head>),
+    index: &Index,
+    writes: &[FieldWrite],
     keeps_fields: bool,
-    write_row: &mut impl FnMut(RowWrite<'a>),
-) -> Result<(), OdgmError> {
-    let sets_times = write
-        .writes
-        .iter()
-        .any(|it| it.key.starts_with(TIME_PREFIX));
-    if !sets_times && (keeps_fields || before.is_none()) {
-        return Ok(());
-    }
-    let ObjectWrite { class, object, .. } = write;
-    for index in &indexes.items {
-        for (position, field) in ruled_fields(&index.definition) {
-            let new = match write.value(&time_key(field)) {
-                Some(time) => time.map(|time| row(position, time)),
-                None if keeps_fields => continue,
-                None => None,
-            };
-            let old = match before {
-                Some(head) => stored_row(state, (class, object, head), (position, field))?,
-                None => None,
-            };
-            if old != new {
-                write_row(RowWrite {
-                    class,
-                    index: index.number,
-                    object,
-                    old,
-                    new,
-                    tag: None,
-                    list_bits: EXPIRY_BIT & !index.list_bits,
-                });
-            }
+) -> Result<Vec<[Option<Vec<u8>>; 2]>, OdgmError> {
+    let mut moves = Vec::new();
+    for (position, field) in ruled_fields(index) {
+        let key = time_key(field);
+        let new = match writes.iter().rfind(|write| write.key == key) {
+            Some(write) => write.value.as_deref().map(|time| row(position, time)),
+            None if keeps_fields => continue,
+            None => None,
+        };
+        let old = match before {
+            Some(head) => stored_row(state, (class, object, head), (position, field))?,
+            None => None,
+        };
+        if old != new {
+            moves.push([old, new]);
         }
     }
-    Ok(())
+    Ok(moves)
 }
 
 /// The objects with a field that has expired at `now_ms`, and whose default meets the conditions of

@@ -6,8 +6,8 @@ use oprc_types::id::ClassId;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
-use super::expiry_rows::write_expiry_rows;
-use super::keys::{INCOMPLETE_BIT, row_key};
+use super::expiry_rows::{changes_times, expiry_moves};
+use super::keys::{EXPIRY_BIT, INCOMPLETE_BIT, row_key};
 use super::outdated_rows::{
     STALE_SECTION, delete_prepared, is_outdated, stored_version, version_in,
 };
@@ -126,7 +126,9 @@ pub(crate) fn write_index_rows<'a>(
     let tag = record.as_ref().and_then(row_tag);
     let has_same_tag = tag == stored.as_ref().and_then(row_tag);
     let write = ObjectWrite::of(commit);
-    write_expiry_rows(state, &indexes, write, before, keeps_fields, &mut write_row)?;
+    if changes_times(write.writes) || (before.is_some() && !keeps_fields) {
+        write_expiry_rows(state, &indexes, write, before, keeps_fields, &mut write_row)?;
+    }
     let versions = state_versions(state, &indexes, write, before, after)?;
     let outdated_in = |index: &StoredIndex| {
         versions.map(|version| version.is_some_and(|it| is_outdated(it, &index.definition)))
@@ -195,6 +197,38 @@ pub(crate) fn write_index_rows<'a>(
             .and_then(|_| new.row(definition));
         if old != new || (new.is_some() && !has_same_tag) {
             move_row(old, new, tag);
+        }
+    }
+    Ok(())
+}
+
+/// Moves the [expiry rows](super::expiry_rows) of an object as a write demands.
+fn write_expiry_rows<'a>(
+    state: &impl CommittedState,
+    indexes: &ClassIndexes,
+    write: ObjectWrite<'a>,
+    before: Option<Head>,
+    keeps_fields: bool,
+    write_row: &mut impl FnMut(RowWrite<'a>),
+) -> Result<(), OdgmError> {
+    let ObjectWrite { class, object, .. } = write;
+    let writes = if write.change == Change::Delete {
+        &[]
+    } else {
+        write.writes
+    };
+    for index in &indexes.items {
+        let stored = (class, object, before);
+        for [old, new] in expiry_moves(state, stored, &index.definition, writes, keeps_fields)? {
+            write_row(RowWrite {
+                class,
+                index: index.number,
+                object,
+                old,
+                new,
+                tag: None,
+                list_bits: EXPIRY_BIT & !index.list_bits,
+            });
         }
     }
     Ok(())

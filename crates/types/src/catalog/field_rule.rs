@@ -21,7 +21,7 @@ pub struct FieldRule {
     pub cases: Vec<String>,
 }
 
-/// An order of strings.
+/// An order of strings. `Feature::IndexRules`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Collation {

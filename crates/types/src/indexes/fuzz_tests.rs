@@ -8,7 +8,7 @@ use super::request::{QueryOutput, QueryRequest};
 use crate::catalog::{Class, ClassSettings, Index};
 use crate::error::Code;
 use crate::limits::{
-    FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, QUERY_CONDITIONS_MAX, QUERY_ITEMS_MAX,
+    FIELD_KEY_BYTES_MAX, INDEX_VALUE_BYTES_MAX, QUERY_CONDITIONS_MAX, QUERY_ITEMS_MAX,
 };
 use crate::version::ClusterVersion;
 
@@ -18,7 +18,7 @@ fn text() -> impl Strategy<Value = String> {
         "a", "b", "c#/d", "#", "-", ",", "=", "<", ">", "^", "!", "1", "\"", "é", "\0",
     ];
     let element = prop::sample::select(elements.to_vec()).prop_map(str::to_owned);
-    let long = prop::sample::select(vec![FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX]);
+    let long = prop::sample::select(vec![FIELD_KEY_BYTES_MAX, INDEX_VALUE_BYTES_MAX]);
     let element = prop_oneof![20 => element, 1 => long.prop_map(|bytes| "x".repeat(bytes))];
     prop::collection::vec(element, 0..6).prop_map(|elements| elements.concat())
 }
@@ -92,7 +92,7 @@ proptest! {
     fn accepted_condition_has_a_bounded_field_and_value(text in text()) {
         if let Ok(condition) = parse_condition(&text) {
             prop_assert!(condition.field.len() <= FIELD_KEY_BYTES_MAX && text.starts_with(&condition.field));
-            prop_assert!(condition.value.trim_matches('"').len() <= INDEX_TEXT_BYTES_MAX);
+            prop_assert!(condition.value.trim_matches('"').len() <= INDEX_VALUE_BYTES_MAX);
             // A prefix or search that is written as a JSON string loses its quotes.
             let quoted = format!("=\"{}\"", condition.value);
             let is_unquoted = condition.operator().takes_text() && text.ends_with(&quoted);

@@ -78,6 +78,16 @@ fn strings_have_their_formats() {
     let [zoned, local] = [r#""2026-12-24T18:00:00Z""#, r#""2026-12-24T18:00:00""#];
     let mut time = json!({ "type": "string", "format": "date-time" });
     assert_reads(&time, &[zoned], &[local]);
+    let ends = [
+        r#""+275760-09-13T00:00:00.000Z""#,
+        r#""-000004-02-29T00:00:00.000Z""#,
+        r#""0001-01-01T00:00:00+00:53:28""#,
+    ];
+    let wrong = [
+        r#""+010100-02-29T00:00:00Z""#,
+        r#""+10000-01-01T00:00:00Z""#,
+    ];
+    assert_reads(&time, &ends, &wrong);
     time["localTime"] = true.into();
     assert_reads(&time, &[zoned, local], &[r#""2026-02-30T18:00:00""#]);
     let bytes = json!({ "type": "string", "format": "bytes" });

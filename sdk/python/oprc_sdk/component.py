@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any, BinaryIO
 
 # componentize-py generates these modules in each build.
+import componentize_py_runtime  # type: ignore[import-not-found]
 import wit_world  # type: ignore[import-not-found]
 from componentize_py_types import Err, Ok  # type: ignore[import-not-found]
 from wit_world import imports
@@ -39,10 +40,13 @@ from .context import user_of
 from .handlers import Handler, handlers
 from .methods import InvalidArgument, Method, PropagatedError, ReturnedError, Rule
 from .names import letters, wit_name
+from .runtime import host_strings
 from .state import StateModel
 
 # Importing an interface above has made it a member of `imports`.
 host.use(SimpleNamespace(**vars(imports), Err=Err, Ok=Ok))
+
+componentize_py_runtime.call_import = host_strings.checking(componentize_py_runtime.call_import)
 
 # CPython has specialised the instructions of a function after this many calls.
 _WARM_UP_CALLS = 64

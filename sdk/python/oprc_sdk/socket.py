@@ -41,7 +41,6 @@ def broadcast(data: str | bytes) -> None:
 
 def close(connection: str, reason: str = "") -> None:
     """Closes a connection with the code 1008."""
-    reason.encode()  # raises for a lone surrogate
     imports().connections.close(_receiver(connection), reason)
 
 
@@ -53,7 +52,6 @@ def _receiver(connection: str) -> object:
 
 def _send(to: object, data: str | bytes) -> None:
     if isinstance(data, str):
-        data.encode()  # raises for a lone surrogate
         imports().connections.send_text(to, data)
     elif isinstance(data, bytes | bytearray):
         imports().connections.send_bytes(to, bytes(data))

@@ -20,6 +20,8 @@ import { ResolverFactory } from "rolldown/experimental";
 
 import { BLOCK_LINES, type SourceTable } from "../src/runtime/stack.js";
 import { withCallees } from "./callees.js";
+import { withoutDynamicImports } from "./dynamic_imports.js";
+import { HOST_MODULE, hostModule } from "./host_modules.js";
 import { noteFile, perModule } from "./inputs.js";
 import { inserted, instrumented } from "./instrument.js";
 import { intlModules } from "./intl.js";
@@ -163,7 +165,12 @@ function plugin(options: PassOptions): Plugin {
         if (id === "oprc-sdk:mode") {
           return sdkModule(usesPromises ? "runtime/with_promises" : "runtime/without_promises");
         }
-        if (/^(oprc|wasi):/.test(id)) return { id, external: true };
+        if (/^(oprc|wasi):/.test(id)) {
+          const code = importer.startsWith(HOST_MODULE) ? undefined : hostModule(id);
+          if (!code) return { id, external: true };
+          generated.set(HOST_MODULE + id, code);
+          return HOST_MODULE + id;
+        }
         if (knownNodePackages.has(packageOf(id))) return resolveAsNode(id, importer, kind);
         const needsCloudflare = id === "cloudflare:sockets" && !isOwn(importer);
         if (needsCloudflare && !knownNodePackages.has(packageOf(importer))) {
@@ -177,14 +184,18 @@ function plugin(options: PassOptions): Plugin {
           if (found && !found.external) return found;
           const lack = isBuiltin(id) ? "not available in oprc" : "not installed";
           const problem = `${shown(importer)} imports ${id}, which is ${lack}`;
-          if (isOwn(importer) || (kind === "import-statement" && !isBuiltin(id))) {
-            throw new Error(problem);
-          }
-          // packages try to load optional dependencies, and catch the error
-          if (!isBuiltin(id)) {
+          const isFatal = isOwn(importer)
+            ? kind !== "dynamic-import"
+            : kind === "import-statement" && !isBuiltin(id);
+          if (isFatal) throw new Error(problem);
+          // only the last pass has `used`
+          if (isOwn(importer) && options.used) console.warn(`warning: ${problem}`);
+          // code tries to load optional dependencies, and catches the error
+          if (isOwn(importer) || !isBuiltin(id)) {
+            const code = kind === "require-call" ? "MODULE_NOT_FOUND" : "ERR_MODULE_NOT_FOUND";
             return generate(
-              `${encodeURIComponent(id)}.cjs`,
-              `throw new Error(${JSON.stringify(problem)});`,
+              `${encodeURIComponent(id)}.${code}.cjs`,
+              `throw Object.assign(new Error(${JSON.stringify(problem)}), { code: "${code}" });`,
             );
           }
         }
@@ -192,7 +203,9 @@ function plugin(options: PassOptions): Plugin {
       },
     },
     load: {
-      filter: { id: [/generated|oprc-entry/, ...VARIANTS.map(({ module }) => module)] },
+      filter: {
+        id: [/generated|oprc-entry|^checked-host:/, ...VARIANTS.map(({ module }) => module)],
+      },
       handler: (id) =>
         VARIANTS.find(({ module }) => module.test(id))?.code(id) ?? generated.get(id),
     },
@@ -352,6 +365,8 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
   const words = new Set(draft.flatMap(([id, text]) => (needsGlobals(id) ? wordsOf(id, text) : [])));
   // the SDK runs a workflow with promises, also one that is not `async`
   if (stepTypes) words.add("Promise");
+  const importsDynamically = ([id, text]: string[]) => withoutDynamicImports(id, text) !== text;
+  if (draft.some(importsDynamically)) words.add("Promise");
   if (first.imports.some((name) => name.startsWith("wasi:sockets/"))) {
     words.add("Promise");
     options.entry += FINISH_TOP_LEVEL;
@@ -374,7 +389,9 @@ export async function bundle(entry: string, classes: ValueClass[], stepTypes?: S
     { ...options, prelude, usesPromises, used, hasPackages, stepTypes },
     "hidden",
   );
-  const named = withCallees(partsOf(chunk, !hasPackages));
+  const named = withCallees(
+    partsOf(chunk, !hasPackages).map(([id, text]) => [id, withoutDynamicImports(id, text)]),
+  );
   const table = sourceTable(chunk.map!, named.callees);
   return {
     code: named.code,

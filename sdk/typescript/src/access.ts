@@ -21,7 +21,7 @@ export function watchAccess(): void {
 export function noteAccess(what: string): void {
   if (access !== "watched") return;
   access = "reported";
-  host("workflows").noteAccess(host("runtime").locate(what).toWellFormed());
+  host("workflows").noteAccess(host("runtime").locate(what));
 }
 
 /**

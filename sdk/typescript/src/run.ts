@@ -80,7 +80,7 @@ function checkedArguments(name: string, types: PassedMethod, args: unknown[]): u
     return types.argumentsFromCarriers(name, args);
   } catch (error) {
     if (!(error instanceof ValueError)) throw error;
-    return host("context").abort("invalid-argument", error.message.toWellFormed(), "");
+    return host("context").abort("invalid-argument", error.message, "");
   }
 }
 

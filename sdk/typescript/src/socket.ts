@@ -18,7 +18,7 @@ const only = (connection: string): Receiver => ({
 });
 
 function send(to: Receiver, data: string | Uint8Array): void {
-  if (typeof data === "string") host("connections").sendText(to, data.toWellFormed());
+  if (typeof data === "string") host("connections").sendText(to, data);
   else if (data instanceof Uint8Array) host("connections").sendBytes(to, data);
   else {
     throw new TypeError(
@@ -52,6 +52,6 @@ export const socket: {
   send: (connection, data) => send(only(connection), data),
   broadcast: (data) => send({ tag: "all" }, data),
   close(connection, reason = "") {
-    host("connections").close(only(connection), reason.toWellFormed());
+    host("connections").close(only(connection), reason);
   },
 };

@@ -80,6 +80,6 @@ export function readRecorded<T>(step: string, decode: () => T): T {
   try {
     return decode();
   } catch (error) {
-    return host("workflows").rejectValue(step, (error as Error).message.toWellFormed());
+    return host("workflows").rejectValue(step, (error as Error).message);
   }
 }

@@ -12,11 +12,7 @@ export function fail(error: unknown, prefix = ""): never {
     prefix +
     (error instanceof Error ? `${error.name}: ${error.message}` : `uncaught ${inspect(error)}`);
   const message = text.length > MESSAGE_MAX ? `${text.slice(0, MESSAGE_MAX)}...` : text;
-  return host("context").abort(
-    "trap",
-    located(message, framesOfError(error)).toWellFormed(),
-    traceOf(error).toWellFormed(),
-  );
+  return host("context").abort("trap", located(message, framesOfError(error)), traceOf(error));
 }
 
 /** Calls a function that has no caller which could catch its exception. */

@@ -6,7 +6,7 @@ import { phase } from "../host.js";
 import { TextDecoder, TextEncoder } from "./encoding.js";
 import { console } from "./console.js";
 import { fail } from "./failure.js";
-import { missing } from "./missing.js";
+import { missing, missingModule } from "./missing.js";
 import { requireCallInOwnCode } from "./own_code.js";
 import { randomFraction } from "./random.js";
 import { nameCallee } from "./stack.js";
@@ -29,6 +29,8 @@ Object.assign(globalThis, {
   navigator: { userAgent: "oprc" },
   // for the code that `bin/callees.ts` inserts
   oprcNameCallee$: nameCallee,
+  // for the code that `bin/dynamic_imports.ts` inserts
+  oprcI$: (name: unknown) => Promise.reject(missingModule(String(name))),
   reportError: (error: unknown) => fail(error),
   performance: {
     now: () => (phase.isBuild ? 0 : -startClock().monotonic + clock()),

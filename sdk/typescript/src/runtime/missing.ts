@@ -4,6 +4,13 @@ import type { Members } from "../json.js";
 export const notAvailable = (name: string): Error =>
   Object.assign(new Error(`${name} is not available in oprc`), { name: "NotSupportedError" });
 
+/** The error of an `import()` whose name is computed. It has the `code` that Node.js uses. */
+export function missingModule(name: string): Error {
+  const reason = "a component has only the modules whose names are literals in its code";
+  const error = new Error(`Cannot find module '${name}': ${reason}`);
+  return Object.assign(error, { code: "ERR_MODULE_NOT_FOUND" });
+}
+
 /**
  * Returns a stand-in for a function or class. Packages can load and extend it, but it throws when
  * it is called.

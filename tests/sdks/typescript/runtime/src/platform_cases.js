@@ -32,6 +32,14 @@ const errorOf = (work) =>
 
 export const cases = {
   ...fetchCases,
+  "import() of a missing module"() {
+    const name = ["no", "such", "module"].join("-");
+    // Packages hide an import from bundlers like this.
+    const hidden = new Function("name", "return import(name)");
+    const attempts = [import(name), hidden(name), import("no-such-module")];
+    const outcome = ({ code, message }) => [code, message.includes(name)];
+    return Promise.all(attempts.map((attempt) => attempt.catch(outcome)));
+  },
   async timers() {
     const order = [];
     setTimeout(() => order.push("never"), 3_600_000).unref();

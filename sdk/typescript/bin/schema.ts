@@ -7,7 +7,7 @@ import type { StateSchema } from "../src/state.js";
 import type { Definitions, Schema } from "../src/values.js";
 import { ts } from "./compiler.js";
 import { descriptionOf, hasTag } from "./doc_comments.js";
-import { isComputed } from "./initial_values.js";
+import { constantMembersOf, initialValueOf } from "./initial_values.js";
 
 /** A class of the project whose instances are stored or passed. */
 export interface ValueClass {
@@ -116,6 +116,8 @@ export class Deriver {
   state(type: TS.Type, onTransient: (name: string) => void): StateSchema {
     const properties: [string, Schema][] = [];
     const computed: string[] = [];
+    const constantMembers: string[] = [];
+    const unset: string[] = [];
     for (const property of this.#dataMembers(type, "", (member) =>
       this.#isTransient(member, onTransient),
     )) {
@@ -128,13 +130,20 @@ export class Deriver {
       } else if (declared.getCallSignatures().length === 0) {
         // not a method that is written as an arrow function
         properties.push([name, this.#derive(declared, name, 0)]);
-        if (isComputed(this.#checker, type, property)) computed.push(name);
+        const initial = initialValueOf(this.#checker, type, property);
+        if (initial === "none") unset.push(name);
+        if (initial === "computed") {
+          computed.push(name);
+          constantMembers.push(...constantMembersOf(this.#checker, type, property));
+        }
       }
     }
     return {
       type: "object",
       properties: Object.fromEntries(properties),
       computed,
+      constantMembers,
+      unset,
       $defs: this.definitions,
     };
   }

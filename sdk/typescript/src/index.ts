@@ -71,11 +71,13 @@ export type {
 } from "./method_types.js";
 export type { Failure, Outcome, Success } from "./outcome.js";
 export type {
+  Bound,
   Comparable,
   Comparison,
   FieldName,
   FieldPath,
   Operand,
+  OrderedName,
   Page,
   Query,
   Stored,

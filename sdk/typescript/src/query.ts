@@ -41,14 +41,22 @@ export type FieldPath<T> = `${keyof T & string}${"#/" | "/"}${string}`;
 /** What a value of the type `V` can be compared with. */
 export type Operand<V> = unknown extends V ? Comparable : Extract<V, Comparable>;
 
+/** What a value of the type `V` can be less or greater than. Bytes have no order. */
+export type Bound<V> = Exclude<Operand<V>, Uint8Array>;
+
+/** The properties of `T` that can be in the order of a query: all except bytes. */
+export type OrderedName<T> = {
+  [K in FieldName<T>]: unknown extends T[K] ? K : NonNullable<T[K]> extends Uint8Array ? never : K;
+}[FieldName<T>];
+
 /** Conditions for a field of the type `V`. `null` also stands for a missing field. */
 export type Comparison<V> = {
   eq?: Operand<V> | null;
   ne?: Operand<V> | null;
-  lt?: Operand<V>;
-  lte?: Operand<V>;
-  gt?: Operand<V>;
-  gte?: Operand<V>;
+  lt?: Bound<V>;
+  lte?: Bound<V>;
+  gt?: Bound<V>;
+  gte?: Bound<V>;
   startsWith?: unknown extends V ? string : V extends string ? string : never;
   /**
    * Words, such as the input of a search box. Each must begin a word of the field, regardless of
@@ -76,7 +84,7 @@ export type Where<T> = { [K in FieldName<T>]?: Operand<T[K]> | null | Comparison
 export type Query<T, K extends FieldName<T> = FieldName<T>> = {
   where?: Where<T>;
   /** The fields to order the objects by. A later one breaks the ties of those before it. */
-  order?: { [Name in FieldName<T> | FieldPath<T>]?: "asc" | "desc" };
+  order?: { [Name in OrderedName<T> | FieldPath<T>]?: "asc" | "desc" };
   /** Fields to return with each object, up to 32. */
   fields?: readonly K[];
   /**
@@ -149,8 +157,9 @@ const OPERATORS: Record<keyof Comparison<unknown>, string> = {
 };
 const SIGNS = { asc: "", desc: "-" };
 
-/** The texts of initial values that no computation is likely to give only sometimes. */
-const EMPTY = ["null", "false", "0", '""', "[]", "{}"];
+/** With the flag `u`, a surrogate matches only if it is not a part of a pair. */
+const LONE_SURROGATES = /[\ud800-\udfff]/gu;
+const CUT_CHARACTER = /[\ud800-\udbff]$/u;
 
 /** The state of a class of another project, whose fields have no known types. */
 const UNKNOWN_STATE = new StateModel(Object, { properties: {} });
@@ -284,13 +293,12 @@ function valuesOf(
 const initialValue = (model: StateModel, key: string) => own(new model.Class() as Members, key);
 
 /**
- * The value of a missing field that the host could not fill in: the schema has no constant for it,
- * as in a class with a constructor. Throws if only the object can compute the value.
+ * The value of a field that the host has neither filled in nor had computed: the property has no
+ * initial value, or only a canary declares it. Throws if only the object can compute the value.
  */
 function undeclaredDefault(name: string, id: string, model: StateModel, key: string): unknown {
   const value = initialValue(model, key);
-  const isComputed = value !== undefined && model.schema.computed?.includes(key);
-  if (isComputed && !EMPTY.includes(model.typeOf(key).stringify(value))) {
+  if (value !== undefined && model.schema.computed?.includes(key)) {
     throw new ValueError(
       `${name}/${id} has not stored ${key} yet, whose initial value only the object can ` +
         `compute; run \`oprc class upgrade ${name}\``,
@@ -366,7 +374,22 @@ function comparisonOf(field: string, name: string, value: unknown): [string, Jso
   if (value === undefined) {
     refuse(`the condition for ${field} is undefined; leave it out, or write null for no value`);
   }
+  if (typeof value === "string") return [operator, textOperand(field, name, value)];
   return [operator, named(field, () => plain(value))];
+}
+
+/** `slice` can cut typed text within an emoji. A search and a prefix ignore the remaining half. */
+function textOperand(field: string, name: string, text: string): string {
+  if (text.isWellFormed()) return text;
+  if (name === "search") return text.replace(LONE_SURROGATES, "");
+  const whole = name === "startsWith" ? text.replace(CUT_CHARACTER, "") : text;
+  if (!whole.isWellFormed()) {
+    refuse(
+      `the condition for ${field} has a lone surrogate, such as half of an emoji, in ` +
+        `${shown(text)}; cut strings between characters, or use toWellFormed()`,
+    );
+  }
+  return whole;
 }
 
 /** JSON would turn NaN into `null`. The host checks the range. */

@@ -8,8 +8,9 @@ import { FieldMap, type CountedFields } from "./field_map.js";
 import { loadedFrom } from "./field_text.js";
 import { host } from "./host.js";
 import type { FieldStore } from "./imports.js";
-import { parse, stringify, type JsonObject, type Members } from "./json.js";
+import { parse, type Members } from "./json.js";
 import { Property } from "./property.js";
+import { describeState, type Initial } from "./state_description.js";
 import { fieldCodec, PLAIN_JSON, type FieldCodec } from "./text_codec.js";
 import { ANY, Codec, isThenable, type Schema, type ValueClasses } from "./values.js";
 
@@ -34,6 +35,10 @@ export type StateSchema = Schema & {
   properties: Record<string, Schema>;
   /** The properties whose initial values can differ between calls. */
   computed?: string[];
+  /** The members of those initial values that are constant, as paths such as `meta/count`. */
+  constantMembers?: string[];
+  /** The properties without an initial value. */
+  unset?: string[];
   /** Whether the construction may give an initial value to an object that keeps it. */
   mayHaveHelpers?: boolean;
 };
@@ -60,8 +65,6 @@ const VERSION_FIELD = "$state-version";
  * renaming of one field would take longer the more entries an object has.
  */
 const CHECKED_ENTRIES = 100;
-/** The length of the longest string that a schema, whose size is limited, has as a `default`. */
-const DEFAULT_LENGTH_MAX = 1000;
 const LAST_CHARACTER = "\u{10ffff}";
 
 /** The state of the running method. */
@@ -169,31 +172,22 @@ export class StateModel {
 
   /**
    * The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees
-   * which new members have one, and the host fills in the fields that a found object lacks, unless
-   * `computed` lists them.
+   * which new members have one, and queries see a missing field as a method does.
    */
   describe(): { version: number; schema: string } {
     const instance = orUndefined(() => new this.Class() as Members);
-    const tagged = this.codec.withTags(this.schema) as { properties: Record<string, JsonObject> };
-    const properties = Object.entries(tagged.properties).map(([name, schema]) => {
-      const initial =
-        instance?.[name] === undefined
-          ? undefined
-          : orUndefined(() => parse(this.typeOf(name).stringify(instance[name])));
-      const isDeclared =
-        (typeof initial === "object" && initial !== null) ||
-        (isDeclarableScalar(initial) && !this.schema.computed?.includes(name));
-      return [name, isDeclared ? { ...schema, default: initial! } : schema];
-    });
-    return {
-      version: this.version,
-      schema: stringify({
-        ...tagged,
-        properties: Object.fromEntries(properties),
-        // A record is written with the members that it was read with, so a rollback loses none.
-        keepsUnknownMembers: true,
-      }),
-    };
+    const initials = new Map<string, Initial>();
+    for (const name of this.valueNames) {
+      const isConstant = !this.schema.computed?.includes(name);
+      // A property such as `name!: string` cannot store that it has no value.
+      const hasNoValue = instance
+        ? instance[name] === undefined && (isConstant || undefinedText(this, name) === undefined)
+        : this.schema.unset?.includes(name);
+      if (hasNoValue) continue;
+      const sample = orUndefined(() => parse(this.typeOf(name).stringify(instance![name])));
+      initials.set(name, { sample, isConstant });
+    }
+    return { version: this.version, schema: describeState(this.codec, this.schema, initials) };
   }
 
   /**
@@ -214,6 +208,7 @@ export class StateModel {
     state.loadAll();
     state.noteWrite();
     state.save();
+    state.saveUndefined();
   }
 
   /**
@@ -253,11 +248,9 @@ class UpgradedFields extends FieldMap<unknown> {
   }
 }
 
-/** The host rejects a schema with a lone surrogate. */
-const isDeclarableScalar = (json: unknown): boolean =>
-  typeof json === "string"
-    ? json.length <= DEFAULT_LENGTH_MAX && json.isWellFormed()
-    : json !== undefined;
+/** The JSON text of `undefined` in a property, if its type allows that. */
+const undefinedText = (model: StateModel, name: string): string | undefined =>
+  orUndefined(() => model.typeOf(name).stringify(undefined));
 
 /** An initial value can need an object, as `context.self` does. A deployment has none. */
 function orUndefined<T>(compute: () => T): T | undefined {
@@ -345,6 +338,20 @@ export class ObjectState {
   /** Throws if the class cannot read the field of a property. */
   loadAll(): void {
     for (const property of this.#properties) this.#use(property);
+  }
+
+  /**
+   * Stores the initial values that have turned out to be `undefined`, after `loadAll`. The host
+   * cannot tell that a missing field with a computed initial value has none.
+   */
+  saveUndefined(): void {
+    const { valueNames, schema } = this.#model;
+    for (const property of this.#properties) {
+      const { name } = property;
+      if (property.state !== "missing" || !valueNames.includes(name)) continue;
+      const text = schema.unset?.includes(name) ? undefined : undefinedText(this.#model, name);
+      if (text !== undefined) this.#fields.setText(name, text);
+    }
   }
 
   noteWrite(): void {

@@ -15,6 +15,7 @@ class Board {
   balance = 0n;
   due: Date | string = "";
   owner?: { name: string };
+  logo?: Uint8Array;
   cards = new FieldMap<string>();
   history = new FieldList<number>();
 
@@ -125,7 +126,10 @@ test("found values are exact, also those that arrive as bytes", () => {
     title: "a",
   });
   answer = pageWith('"fields":{"title":5}');
-  assert.throws(() => find(Board, query), /the field title of DeployedBoard\/b.*it has 5/);
+  assert.throws(
+    () => find(Board, { fields: ["title"] }),
+    /the field title of DeployedBoard\/b.*it has 5/,
+  );
 });
 
 test("the schema declares constant initial values, and no computed ones", () => {
@@ -138,8 +142,17 @@ test("the schema declares constant initial values, and no computed ones", () => 
 
 test("a missing field asks for an upgrade only if the object must compute it", () => {
   answer = pageWith('"fields":{}');
-  assert.deepEqual(find(Board, { fields: ["size", "owner"] }).items[0].fields, { size: 0 });
-  assert.throws(() => find(Board, { fields: ["serial"] }), /oprc class upgrade DeployedBoard/);
+  assert.deepEqual(find(Board, { fields: ["limit", "owner"] }).items[0].fields, { limit: 14 });
+  for (const name of ["serial", "size"] as const) {
+    assert.throws(() => find(Board, { fields: [name] }), /oprc class upgrade DeployedBoard/);
+  }
+});
+
+test("a search and a prefix ignore half of an emoji", () => {
+  const cut = "a😀😀".slice(0, 4);
+  find(Board, { where: { title: { search: `\ude00${cut}`, startsWith: cut } } });
+  assert.deepEqual(JSON.parse(calls[0][1]).where, { title: { search: "a😀", starts_with: "a😀" } });
+  assert.throws(() => find(Board, { where: { title: cut } }), /title has a lone surrogate/);
 });
 
 test("a request that the host refuses ends the call", () => {
@@ -173,6 +186,10 @@ export function mistakes(): void {
   find(Board, { order: { titel: "asc" } });
   // @ts-expect-error a value of another type
   count(Board, { where: { size: { gt: "5" } } });
+  // @ts-expect-error bytes have no ranges
+  find(Board, { where: { logo: { lt: Uint8Array.of(1) } } });
+  // @ts-expect-error and no order
+  find(Board, { order: { logo: "asc" } });
   // @ts-expect-error a set needs `has`
   find(Board, { where: { members: "ann" } });
   // @ts-expect-error a text has no elements

@@ -28,7 +28,7 @@ from .codec import (
     is_tolerant,
     more_general,
 )
-from .defaults import default_of
+from .defaults import declared_default, default_of
 from .errors import ValueMismatch, shown
 from .hints import qualifiers, type_hints
 from .names import letters
@@ -259,9 +259,17 @@ class RecordCodec(Codec):
                 "required": [name for name in self.members if self.is_required(name)],
             }
             definitions[key]["properties"] = {
-                name: member.schema(definitions) for name, member in self.members.items()
+                name: member.schema(definitions)
+                | (declared_default(self._fields[name], member) if self._fields else {})
+                for name, member in self.members.items()
             }
         return {"$ref": f"#/$defs/{key}"}
+
+    def has_required_members(self, tree: Any) -> bool:
+        return isinstance(tree, dict) and any(
+            self.is_required(name) or member.has_required_members(tree.get(name))
+            for name, member in self.members.items()
+        )
 
     def _encode(self, value: Any, depth: int) -> Any:
         if self._fields is not None:
@@ -291,7 +299,7 @@ class RecordCodec(Codec):
         if not isinstance(tree, dict):
             raise self.mismatch(tree)
         is_passed = is_passing.get()
-        if is_passed:
+        if is_passed or is_tolerant.get():
             tree = self._as_declared(tree)
         self._check_required(tree)
         stored = [(name, member) for name, member in tree.items() if name in self.members]
@@ -477,12 +485,15 @@ class UnionCodec(Codec):
         return any(branch.fits(value) for branch in self.tags)
 
     def schema(self, definitions: Schema) -> Schema:
-        return {
-            "anyOf": [
-                branch.schema(definitions) | ({"tag": tag} if tag else {})
-                for branch, tag in self.tags.items()
-            ]
-        }
+        branches = [
+            branch.schema(definitions) | ({"tag": tag} if tag else {})
+            for branch, tag in self.tags.items()
+        ]
+        kinds = {kind for branch in self.tags for kind in branch.comparison_kinds()}
+        return {"anyOf": branches} | ({"order": "none"} if len(kinds) > 1 else {})
+
+    def has_required_members(self, tree: Any) -> bool:
+        return any(branch.has_required_members(tree) for branch in self.tags)
 
     def _encode(self, value: Any, depth: int) -> Any:
         candidates = [branch for branch in self.tags if branch.fits(value)]

@@ -9,6 +9,13 @@ import dataclasses
 import types
 from typing import Any
 
+from . import json_text
+from .codec import Codec, Schema
+from .errors import ValueMismatch
+
+# The longest JSON that a schema, whose size is limited, has as a `default`.
+_DEFAULT_BYTES_MAX = 1000
+
 _EMPTY = (
     *(int, float, str, list, tuple, dict, set, frozenset, bytearray),
     *(collections.deque, collections.defaultdict, collections.OrderedDict, collections.Counter),
@@ -33,8 +40,40 @@ def computed_attributes(cls: Any) -> list[str]:
     return [
         field.name
         for field in dataclasses.fields(cls)
-        if hasattr(cls, "__post_init__") or not _is_constant(field.default_factory)
+        if hasattr(cls, "__post_init__")
+        or _has_own_init(cls)
+        or not _is_constant(field.default_factory)
     ]
+
+
+def declared_default(field: dataclasses.Field[Any], codec: Codec) -> Schema:
+    """Returns the keyword `default`, with which queries see a missing field or member as a method
+    does. The result is empty if the field has no constant default, or a schema cannot have it.
+    """
+    has_default = any(
+        it is not dataclasses.MISSING for it in (field.default, field.default_factory)
+    )
+    if not has_default or not _is_constant(field.default_factory):
+        return {}
+    try:
+        tree = codec.encode(default_of(field))
+    except ValueMismatch:
+        return {}
+
+    # A deployment takes the members of a `default` for the defaults of a record's members. It
+    # would accept a new required member, although the stored records could not be read.
+    if codec.has_required_members(tree):
+        return {}
+    # The host rejects a schema with a lone surrogate, which is written as an escape.
+    text = json_text.write(tree)
+    has_surrogate = rb"\ud" in text.replace(rb"\\", b"")
+    return {} if len(text) > _DEFAULT_BYTES_MAX or has_surrogate else {"default": tree}
+
+
+def _has_own_init(cls: Any) -> bool:
+    """The `__init__` that `dataclass` generates is from a file such as `<string>`."""
+    code = getattr(cls.__init__, "__code__", None)
+    return code is not None and not code.co_filename.startswith("<")
 
 
 def _is_constant(factory: Any) -> bool:

@@ -1,6 +1,7 @@
 """Queries for objects by the values of their fields."""
 
 import base64
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -8,9 +9,8 @@ from typing import Any, Literal
 
 from . import json_text
 from .classes import exported
-from .codec import Codec
-from .defaults import computed_attributes
-from .errors import ValueMismatch
+from .codec import Codec, as_foreign
+from .errors import ValueMismatch, shown
 from .field_map import value_of
 from .hints import hints_of
 from .host import imports
@@ -18,6 +18,7 @@ from .state import save_before_query
 from .values import codec_of, from_json, plain
 
 _OPERATORS = ("eq", "ne", "lt", "lte", "gt", "gte", "starts_with", "has", "search")
+_SURROGATE = re.compile("[\ud800-\udfff]")
 _SIGNS = {"asc": "", "desc": "-"}
 
 
@@ -93,8 +94,12 @@ def find(
     declared = getattr(cls, "__dataclass_fields__", {})
     codecs = {key: codec_of(hints[key], declared.get(key)) for key in keys if key in hints}
     cursor = page["next"]
+
+    def items() -> list[FoundObject]:
+        return [_found(cls, item, codecs) for item in page["items"]]
+
     return Page(
-        [_found(cls, item, codecs) for item in page["items"]],
+        items() if cls in exported else as_foreign(items),
         base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)) if cursor else None,
     )
 
@@ -149,7 +154,17 @@ def _comparisons(field: str, wanted: object) -> dict[str, Any]:
             )
         if name == "search" and not isinstance(value, str):
             raise TypeError(f'the search in {field} is {value!r}; pass a text, or "" for all')
-    return {name: plain(value) for name, value in comparisons.items()}
+    return {name: _operand(field, name, value) for name, value in comparisons.items()}
+
+
+def _operand(field: str, name: str, value: object) -> Any:
+    """A browser can cut typed text within an emoji. A search ignores the remaining half."""
+    tree = plain(value)
+    if not isinstance(tree, str) or not _SURROGATE.search(tree):
+        return tree
+    if name == "search":
+        return _SURROGATE.sub("", tree)
+    raise ValueError(f"the condition for {field} has a lone surrogate, in {shown(value)}")
 
 
 def _order(order: Mapping[str, str]) -> list[str]:
@@ -177,20 +192,11 @@ def _found(cls: type, item: dict[str, Any], codecs: dict[str, Codec]) -> FoundOb
     values = {key: from_tree(key, tree) for key, tree in item.get("fields", {}).items()}
     for key, encoded in item.get("bytes", {}).items():
         values[key] = from_text(key, base64.b64decode(encoded))
-    if cls in exported:
-        values |= {key: _undeclared_default(cls, id, key) for key in codecs if key not in values}
-    return FoundObject(id, item["version"], values)
-
-
-def _undeclared_default(cls: type, id: str, key: str) -> Any:
-    """Returns the value of a missing field that the host could not fill in: the schema has no
-    default for it, as in a class with `__post_init__`. Raises if only the object can compute it.
-    """
-    default = getattr(cls(), key)
-    # No computation is likely to give an empty value only sometimes.
-    if default and key in computed_attributes(cls):
+    # The host fills in or computes each missing field, unless only a canary declares the field.
+    missing = [key for key in codecs if key not in values]
+    if missing and cls in exported:
         raise RuntimeError(
-            f"{cls.__name__}/{id} has not stored {key} yet, whose default only the object can "
-            f"compute; run `oprc class upgrade {cls.__name__}`"
+            f"{cls.__name__}/{id} has not stored {missing[0]} yet, whose default only the object "
+            f"can compute; run `oprc class upgrade {cls.__name__}`"
         )
-    return default
+    return FoundObject(id, item["version"], values)

@@ -4,6 +4,7 @@ import base64
 import dataclasses
 import enum
 import functools
+import itertools
 import math
 import re
 import sys
@@ -43,6 +44,9 @@ class _Scalar(Codec):
     def forms(self) -> set[str]:
         return {_form(self.json_classes[0])}
 
+    def comparison_kinds(self) -> set[str]:
+        return {"number"} if int in self.classes else {self.name} - {"null"}
+
     def fits(self, value: Any) -> bool:
         # A subclass would come back as its base.
         return type(value) in self.classes
@@ -59,7 +63,7 @@ class _Scalar(Codec):
     def decode(self, tree: Any) -> Any:
         try:
             if self.name == "number" and type(tree) is int and is_passing.get():
-                return float(tree)
+                return _as_float(tree)
             if type(tree) in self.json_classes:
                 return self.read(tree)
             if self.name == "integer" and _is_whole(tree):
@@ -80,10 +84,19 @@ class _Scalar(Codec):
         if not self.verbatim and all_are(self.json_classes, trees):
             with suppress(ValueError, ArithmeticError):
                 values = map(self.read, trees)
-                return list(
-                    map(float, values) if self.name == "number" and is_passing.get() else values
-                )
+                is_float = self.name == "number" and is_passing.get()
+                return list(map(_as_float, values) if is_float else values)
         return super().decode_all(trees, path)
+
+
+def _as_float(number: float) -> float:
+    """Converts a passed number, unless that changes the digits of an integer. JavaScript writes a
+    large float as its shortest digits followed by zeros, so that form counts as exact too.
+    """
+    converted = float(number)
+    if converted != number and Decimal(repr(converted)) != number:
+        raise ValueMismatch(f"a float would round the integer {number}; declare an int")
+    return converted
 
 
 def _is_whole(tree: Any) -> bool:
@@ -114,7 +127,19 @@ def _iso_text(value: datetime | time) -> str:
             f"its time zone {value.tzinfo} would become a fixed offset; "
             "use `astimezone(UTC)`, and keep the zone beside it"
         )
+    offset = value.utcoffset()
+    if offset and offset.microseconds:
+        raise ValueError("its offset from UTC has a fraction of a second; use `astimezone(UTC)`")
     return value.isoformat()
+
+
+def _naive_time_text(value: time) -> str:
+    if value.tzinfo is not None and not is_passing.get():
+        raise ValueError(
+            "it has a time zone, but the default of its attribute has none; "
+            "give that default a `tzinfo`"
+        )
+    return _iso_text(value)
 
 
 def _parser(pattern: str, parse: Callable[[str], Any]) -> Callable[[str], Any]:
@@ -137,6 +162,9 @@ def _text_type(
     if cls in (datetime, time):
         # These formats require an offset from UTC, which a value in Python can lack.
         schema["localTime"] = True
+    # The text of a `time` sorts like its value only if all values have the same offset.
+    if name == "bytes" or (cls is time and write is not _naive_time_text):
+        schema["order"] = "none"
     return _Scalar(name, schema, (cls,), (str,), write, read)
 
 
@@ -188,6 +216,8 @@ SCALARS: dict[Any, _Scalar] = {
     time: _text_type(time, "time", _iso_text, _parser(r"\d\d:\d\d", time.fromisoformat)),
     UUID: _text_type(UUID, "uuid", str, _parser(r"[0-9a-fA-F]{8}-", UUID)),
 }
+#: A `time` without an offset from UTC. Unlike any `time`, it has an order in queries.
+NAIVE_TIME = _text_type(time, "time", _naive_time_text, SCALARS[time].read)
 BYTEARRAY = _text_type(
     bytearray, "bytes", base64_text, lambda text: bytearray(base64.b64decode(text, validate=True))
 )
@@ -211,6 +241,29 @@ class ChoiceCodec(Codec):
     def forms(self) -> set[str]:
         return {_form(cls) for cls, _ in self._values}
 
+    def comparison_kinds(self) -> set[str]:
+        """A member of a `StrEnum` or an `IntEnum` can also be compared with plain values."""
+        kinds = {int: "number", str: "string", bool: "boolean"}
+        if self._order() is not None:
+            return {self.name}
+        return {kinds.get(cls, self.name) for cls, tree in self._values if tree is not None}
+
+    def _order(self) -> list[str] | str | None:
+        """Returns the keyword `order`; None if the stored forms sort like the cases."""
+        cases = [value for _, value in self._trees if value is not None]
+        try:
+            cases.sort()
+            # A single case is not compared by `sort`, and sets have only a partial order.
+            if any(case < case for case in cases) or not _is_ascending(cases):
+                return "none"
+        except (TypeError, NotImplementedError):
+            return "none"
+
+        trees = [self._tree(case) for case in cases]
+        if len(set(map(type, trees))) <= 1 and _is_ascending(trees):
+            return None
+        return trees if all_are([str], trees) else "none"
+
     def trees(self) -> list[Any]:
         """The JSON of each case."""
         return list(self._trees.values())
@@ -231,7 +284,9 @@ class ChoiceCodec(Codec):
             key: {"title": key[1].name} if isinstance(key[1], enum.Enum) else {}
             for key in self._trees
         }
-        return {"oneOf": [{"const": tree, **titles[key]} for key, tree in self._trees.items()]}
+        cases = [{"const": tree, **titles[key]} for key, tree in self._trees.items()]
+        order = self._order()
+        return {"oneOf": cases} | ({"order": order} if order else {})
 
     def _encode(self, value: Any, depth: int) -> Any:
         return self._trees[type(value), value]
@@ -249,6 +304,10 @@ class ChoiceCodec(Codec):
 
     def decode_all(self, trees: list[Any], path: PathOf) -> list[Any]:
         return _looked_up(self._values, trees) or super().decode_all(trees, path)
+
+
+def _is_ascending(values: list[Any]) -> bool:
+    return all(one < other for one, other in itertools.pairwise(values))
 
 
 def _looked_up(table: dict[Any, Any], keys: list[Any]) -> list[Any] | None:

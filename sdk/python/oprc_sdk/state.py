@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 from . import json_text
-from .codec import Codec, Schema
+from .codec import Codec
 from .composite_codecs import is_cache
-from .defaults import computed_attributes, default_of
+from .defaults import computed_attributes, declared_default
 from .errors import ValueMismatch
 from .expiry import forget_expiries, is_change_of, remove_old_expiry
 from .field_list import FieldList
@@ -27,8 +27,6 @@ _VERSION_FIELD = "$state-version"
 # The entries of each map and list that are read after an upgrade. With all of them, even the
 # renaming of one field would take longer the more entries an object has.
 _CHECKED_ENTRIES = 100
-# The longest JSON that a schema, whose size is limited, has as the `default` of a field.
-_DEFAULT_BYTES_MAX = 1000
 
 # What an instance holds for an attribute until it is loaded.
 _UNLOADED = object()
@@ -222,36 +220,18 @@ class StateModel:
     def schema(self) -> str:
         """Returns the JSON Schema for `oprc:odgm/stored-state.describe`."""
         definitions: dict[str, Any] = {}
-        properties = {
-            name: codec.schema(definitions) | self._declared_default(name)
-            for name, codec in self.values.items()
-        }
+        properties = {name: codec.schema(definitions) for name, codec in self.values.items()}
+        for name, codec in self.values.items():
+            if name not in self.computed:
+                default = declared_default(self.cls.__dataclass_fields__[name], codec)
+                properties[name] = properties[name] | default
+        # The host runs `upgrade` if an index needs one of these fields, and an object lacks it.
+        computed = [name for name in self.values if "default" not in properties[name]]
+
         for name, (kind, codec) in self.collections.items():
             properties[f"{name}/*" if kind is FieldMap else f"{name}/#"] = codec.schema(definitions)
-        schema = {"type": "object", "properties": properties, "$defs": definitions}
-        return json_text.write(schema).decode()
-
-    def _declared_default(self, name: str) -> Schema:
-        """Returns the keyword `default`, with which the host fills in a field that a found object
-        lacks. The result is empty if the schema cannot have the default.
-        """
-        if name in self.computed:
-            return {}
-        codec = self.values[name]
-        try:
-            tree = codec.encode(default_of(self.cls.__dataclass_fields__[name]))
-        except ValueMismatch:
-            return {}
-
-        # A deployment takes the members of a `default` for the defaults of a record's members. It
-        # would accept a new required member, although the stored records could not be read.
-        records: Schema = {}
-        codec.schema(records)
-        if tree and isinstance(tree, dict) and any(one.get("required") for one in records.values()):
-            return {}
-        # The host rejects a schema with a lone surrogate, which is written as an escape.
-        text = json_text.write(tree)
-        return {} if len(text) > _DEFAULT_BYTES_MAX or rb"\ud" in text else {"default": tree}
+        schema = {"type": "object", "properties": properties, "computed": computed}
+        return json_text.write(schema | {"$defs": definitions}).decode()
 
     def upgrade(self, from_version: int, fields: Fields) -> None:
         """Runs the upgrade hook if it is due, checks that the class can read the result, and stores

@@ -31,7 +31,7 @@ from .composite_codecs import (
 )
 from .errors import ValueMismatch, shown
 from .hints import type_hints
-from .scalar_codecs import BYTEARRAY, SCALARS, ChoiceCodec, FlagsCodec, base64_text
+from .scalar_codecs import BYTEARRAY, NAIVE_TIME, SCALARS, ChoiceCodec, FlagsCodec, base64_text
 
 
 class _SelfDescribing(AnyCodec):
@@ -121,7 +121,7 @@ def codec_of(hint: Any, field: Any = None) -> Codec:
     """Returns the codec of an annotation. Raises `ValueMismatch` if its values cannot be stored.
 
     `field` is the field of a dataclass that has the annotation. Its default tells what a type does
-    not: the factory of a `defaultdict`, and the `maxlen` of a `deque`.
+    not: the factory of a `defaultdict`, the `maxlen` of a `deque`, and whether a `time` is naive.
     """
     try:
         return _codec_of(hint, field)
@@ -143,6 +143,8 @@ def _codec_of(hint: Any, field: Any = None) -> Codec:
     cls = _ABSTRACT.get(cls, cls)
     if cls is typing.Literal:
         return ChoiceCodec("|".join(map(repr, arguments)), arguments)
+    if cls is time and field and isinstance(field.default, time) and field.default.tzinfo is None:
+        return NAIVE_TIME
     if cls in SCALARS or cls is bytearray:
         return SCALARS.get(cls, BYTEARRAY)
     if cls is tuple and arguments and arguments[-1] is not ...:

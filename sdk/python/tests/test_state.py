@@ -74,9 +74,31 @@ class StateTest(unittest.TestCase):
             # With a `default`, a deployment would let `Point` gain a required member.
             place: Point = Point(1)
 
-        properties = json.loads(StateModel(Show).schema(), parse_float=str)["properties"]
+        schema = json.loads(StateModel(Show).schema(), parse_float=str)
+        properties = schema["properties"]
         defaults = {name: one["default"] for name, one in properties.items() if "default" in one}
         self.assertEqual(defaults, {"price": "1.10", "note": None, "roles": ["admin"]})
+        self.assertEqual(schema["computed"], ["serial", "terms", "place"])
+
+    def test_schema_declares_the_constant_defaults_of_members(self) -> None:
+        [line] = json.loads(MODEL.schema())["$defs"].values()
+        self.assertNotIn("default", line["properties"]["unit_price"])
+        self.assertIsNone(line["properties"]["note"]["default"])
+
+    def test_upgrade_stores_each_computed_field_that_is_missing(self) -> None:
+        @dataclass
+        class Ticket:
+            code: str = ""
+            prize: int | None = None
+
+            def __init__(self) -> None:
+                self.code = uuid4().hex
+
+        model = StateModel(Ticket)
+        self.assertEqual(json.loads(model.schema())["computed"], ["code", "prize"])
+        model.upgrade(1, self.fields)
+        texts = self.fields.texts()
+        self.assertEqual((len(json.loads(texts["code"])), texts["prize"]), (32, "null"))
 
     def test_later_only_changes_are_written(self) -> None:
         self.change(owner="ann")

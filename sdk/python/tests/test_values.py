@@ -156,6 +156,35 @@ class ValuesTest(unittest.TestCase):
             [branch.get("tag") for branch in codec.schema({})["anyOf"]], ["Status", None]
         )
 
+    def test_schema_declares_the_order_of_a_type_unless_its_json_has_that_order(self) -> None:
+        class Ranked(enum.Enum):
+            def __lt__(self, other: Any) -> bool:
+                return [*type(self)].index(self) < [*type(self)].index(other)
+
+        words = Ranked("Words", {"LOW": "low", "HIGH": "high"})
+        for hint, order in [
+            (words, ["low", "high"]),
+            (Ranked("Rising", {"A": 1, "B": 2}), None),
+            (Ranked("Falling", {"A": 2, "B": 1}), "none"),
+            (enum.Enum("Sizes", {"SMALL": 0.5, "LARGE": 1.5}, type=float), ["SMALL", "LARGE"]),
+            (enum.Enum("Single", "A"), "none"),
+            (Status | str | None, None),
+            (Level | float | Decimal, None),
+            (Literal["a", None], None),
+            (Literal["a", 1], "none"),
+            (words | str, "none"),
+            (date | datetime, "none"),
+            (bytes, "none"),
+            (time, "none"),
+        ]:
+            self.assertEqual(codec_of(hint).schema({}).get("order"), order, hint)
+
+    def test_time_with_a_naive_default_has_an_order_and_stays_naive(self) -> None:
+        codec = codec_of(time, dataclasses.field(default=time(9)))
+        self.assertNotIn("order", codec.schema({}))
+        with self.assertRaisesRegex(TypeError, "give that default a `tzinfo`"):
+            text_of("opens", codec, time(9, tzinfo=UTC))
+
     def test_values_that_cannot_come_back_are_rejected(self) -> None:
         cycle: list[Any] = []
         cycle.append(cycle)

@@ -22,6 +22,7 @@ from oprc_sdk import (
     socket,
     timer,
 )
+from specimen import Specimen  # noqa: F401 (a class of oprc.toml)
 
 GREETING = "hello"
 

@@ -6,6 +6,7 @@ export { Board } from "./board";
 export { Clock } from "./clock";
 export { Club, Locker, Poster } from "./club";
 export { Jobs } from "./jobs";
+export { Specimen } from "./specimen";
 export { User } from "./user";
 export * from "./values";
 

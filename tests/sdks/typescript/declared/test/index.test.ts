@@ -16,6 +16,8 @@ import {
 } from "../src/index";
 // oxlint-disable-next-line import/no-unassigned-import -- its tests share the server of this file
 import "./client";
+// oxlint-disable-next-line import/no-unassigned-import -- so do these
+import "./specimen";
 
 vi.setConfig({ testTimeout: 60_000 });
 
@@ -127,7 +129,7 @@ test("a query sees the method's own writes, and returns all matches", async () =
   await expect(board().pageSizes("eve", 0)).rejects.toMatchObject({ code: "invalid" });
 });
 
-test("a found object has the constant initial values of its missing fields", async () => {
+test("a found object has the initial values of its missing fields", async () => {
   const board = server.object<Board>("Board", "sparse");
   await board.rename("sparse");
   for (const field of ["seats", "origin"]) {
@@ -135,7 +137,9 @@ test("a found object has the constant initial values of its missing fields", asy
     expect((await fetch(url, { method: "DELETE" })).ok).toBe(true);
   }
   expect(await board.valueOfSlug("sparse", "seats")).toBe(14);
-  await expect(board.valueOfSlug("sparse", "origin")).rejects.toThrow("oprc class upgrade Board");
+  const origin = await board.valueOfSlug("sparse", "origin");
+  expect(origin).toEqual({ serial: expect.any(Number) });
+  expect(await board.valueOfSlug("sparse", "origin")).toEqual(origin);
 });
 
 test("a method can handle the violation of a unique index", async () => {

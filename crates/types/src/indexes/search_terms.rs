@@ -30,7 +30,7 @@ mod tokens;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use self::tokens::{Kind, SIGNS, Token, ZERO_WIDTH_JOINER, tokens};
+use self::tokens::{INNER_PUNCTUATION, Kind, SIGNS, Token, ZERO_WIDTH_JOINER, tokens};
 use super::words::has_all;
 use crate::limits::WORD_CHARS_MAX;
 use crate::scalar::Scalar;
@@ -184,11 +184,15 @@ impl Requirement {
         }
         tokens.retain(|token| !token.text.is_empty());
 
-        // A hyphen between digits is not optional: `1-2` does not mean `12`.
+        let is_digit = |it: char| it.is_ascii_digit();
         let is_compound = |left: &Token<'_>, right: &Token<'_>| {
-            let is_digit = |it: char| it.is_ascii_digit();
-            let is_in_number = left.text.ends_with(is_digit) && right.text.starts_with(is_digit);
-            left.kind == Kind::Word && left.joins(right) && !is_in_number
+            let stays_together = match left.kind {
+                // The letters of an abbreviation are too common to be searched one by one.
+                Kind::Run => INNER_PUNCTUATION.contains(&right.gap),
+                // A hyphen between digits is not optional: `1-2` does not mean `12`.
+                _ => !(left.text.ends_with(is_digit) && right.text.starts_with(is_digit)),
+            };
+            stays_together && left.joins(right)
         };
         let compounds = tokens.chunk_by(is_compound);
         let requirements = compounds.map(|parts| match parts[0].kind {

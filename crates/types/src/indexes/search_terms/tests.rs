@@ -69,6 +69,8 @@ fn scripts_without_spaces_are_found_by_substrings() {
     check("วิทยุ", &["ฉันชอบฟังวิทยุทุกวัน"], &["ฉันชอบกินข้าวทุกวัน"]);
     check("ข้าว", &["กินข้าว"], &["ข่าว", "ขาว"]);
     check("าน", &["งาน"], &["ทำนา"]);
+    check("ธ.ค.", &["5 ธ.ค. 2567"], &["ธนาคาร"]);
+    check("เปิด", &["เ_ปิด"], &[]);
     check("ລາວ", &["ພາສາລາວ"], &[]);
     check("ភាសាខ្មែរ", &["ភាសា\u{200b}ខ្មែរ"], &[]);
     check("စာ", &["မြန်မာစာ"], &[]);
@@ -184,7 +186,7 @@ fn characters_of_a_later_unicode_separate_tokens() {
 
 /// Few distinct characters, so that random searches often match.
 const MIXED: &str = "(a|b|É|1|-|'| |\\+|#|上|海|か|\u{3099}|ำ|า|\u{200b}|\u{200d}|\u{fe0f}|\u{301}\
-                     |👩|🏽|🇪|🇸|\\$|a{30}){0,12}";
+                     |👩|🏽|🇪|🇸|\\$|_|a{30}){0,12}";
 const SPACED: &str = "[abÉß1\u{301}' .-]{0,12}";
 
 proptest! {

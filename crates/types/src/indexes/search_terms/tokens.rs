@@ -14,6 +14,9 @@ pub(super) const ZERO_WIDTH_JOINER: char = '\u{200d}';
 /// The signs that can end a word, as in `c++` and `c#`.
 pub(super) const SIGNS: [char; 2] = ['+', '#'];
 
+/// Punctuation inside a word of a script without spaces, as in the Thai abbreviation `ธ.ค.`.
+pub(super) const INNER_PUNCTUATION: [&str; 2] = [".", "_"];
+
 /// The characters of scripts that have no spaces between words. The listed code points are the
 /// Japanese length, repetition and voicing marks, which Unicode assigns to no single script.
 const UNSPACED: &str = r"[
@@ -107,6 +110,7 @@ impl Token<'_> {
             // Invisible word boundaries, and the dots between the parts of a foreign name.
             (Kind::Run, Kind::Run) => {
                 is_joiner
+                    || INNER_PUNCTUATION.contains(&next.gap)
                     || ["\u{200b}", "\u{2060}", "\u{b7}", "\u{30fb}", "\u{ff65}"]
                         .contains(&next.gap)
             }

@@ -102,7 +102,7 @@ pub(super) struct Token<'a> {
 
 impl Token<'_> {
     /// Whether people also write this token and the `next` token without the gap between them.
-    pub fn joins(&self, next: &Self) -> bool {
+    pub(super) fn joins(&self, next: &Self) -> bool {
         // U+2011 is the non-breaking hyphen.
         let is_joiner = JOINERS.contains(&next.gap) || next.gap == "\u{2011}";
         match (self.kind, next.kind) {

@@ -198,17 +198,16 @@ class CallsTest(unittest.TestCase):
             ],
         )
 
-    def test_missing_field_asks_for_an_upgrade_only_if_the_object_must_compute_it(self) -> None:
+    def test_field_that_the_host_has_not_filled_in_asks_for_an_upgrade(self) -> None:
         @dataclass
         class Show:
             price: Decimal = Decimal(0)
-            tags: list[str] = field(default_factory=lambda: sorted(set()))
             serial: str = field(default_factory=lambda: uuid4().hex)
 
         self.answer = '{"items":[{"id":"o","version":3,"fields":{"price":1.10}}],"next":null}'
         with patch.dict(exported, {Show: []}):
-            [item] = find(Show, fields=["price", "tags"]).items
-            self.assertEqual(repr(item.fields), "{'price': Decimal('1.10'), 'tags': []}")
+            [item] = find(Show, fields=["price"]).items
+            self.assertEqual(repr(item.fields), "{'price': Decimal('1.10')}")
             with self.assertRaisesRegex(RuntimeError, "oprc class upgrade Show"):
                 find(Show, fields=["serial"])
 

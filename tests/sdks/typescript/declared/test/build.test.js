@@ -193,6 +193,18 @@ test("two declarations of a callee cannot give a parameter different names", () 
   expect(book).toThrow("parameter names");
 });
 
+test.each([
+  ["constructor() { this.a = Date.now(); }", ["a"], []],
+  ["constructor() { this.run(); }", ["a", "b"], []],
+  ["constructor() { Object.assign(this, {}); }", ["a", "b"], []],
+  ["c = { id: Math.random(), count: 0 };", ["c"], ["c/count"]],
+  ["c = new Options();", ["c"], ["c/volume"]],
+])("the build knows which initial values are computed: %s", (member, computed, constantMembers) => {
+  const types = "class Options { volume = 5; id = Math.random(); }";
+  const { state } = read(`a = 0; b = false; ${member} run() {}`, { types }).classes.Probe;
+  expect(state).toMatchObject({ computed, constantMembers });
+});
+
 const published = (members, types) => {
   const { methods } = read(members, { types }).classes.Probe;
   return Object.entries(methods).map(([name, method]) => publishedSchema(name, method.types));

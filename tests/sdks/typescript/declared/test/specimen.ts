@@ -14,7 +14,7 @@ describe(`generated values (OPRC_TEST_SEED=${seed})`, () => {
 
   beforeAll(async () => {
     server = await TestServer.shared();
-    await Promise.all(seeds.map((one) => specimen(one).generate(one)));
+    for (const one of seeds) await specimen(one).generate(one);
     // As after a deployment that has added the other fields, and a member of `options`.
     const written = await fetch(`${server.url}/api/v1/classes/Specimen/objects/sparse`, {
       method: "PUT",

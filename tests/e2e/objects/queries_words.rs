@@ -1,4 +1,5 @@
-//! Searches find objects by the beginnings of their words.
+//! Searches find objects by the prefixes of their words, by symbols, and by substrings in scripts
+//! without spaces.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,8 @@ use futures::future::join_all;
 use oprc_tests::grpc::{Grpc, pb};
 use oprc_tests::{Class, Server, both, embedded, encode, guests, seed};
 use oprc_types::error::Code;
-use oprc_types::limits::{INDEX_BEGINNINGS_MAX, INDEX_ELEMENTS_MAX, INDEXED_VALUE_BYTES_MAX};
+use oprc_types::indexes::search_terms::TERMS_MAX;
+use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -17,12 +19,13 @@ use crate::objects::queries::{built, find, grpc_condition, index, page};
 both!(each_protocol_searches);
 embedded!(
     index_and_scan_agree_with_a_model,
+    index_and_scan_find_every_script_and_symbol,
     long_texts_are_refused_but_old_ones_are_found,
     search_among_many_partial_matches_ends
 );
 
 /// An index with the words of the field `name`.
-fn word_index(name: &str, fields: &[&str]) -> String {
+pub(super) fn word_index(name: &str, fields: &[&str]) -> String {
     index(name, fields) + "words = [\"name\"]\n"
 }
 
@@ -65,6 +68,83 @@ async fn each_protocol_searches(server: Server) {
     }
 }
 
+const TEXTS: [(&str, &str); 19] = [
+    ("apple", "I like 🍎"),
+    ("pear", "I like 🍐"),
+    ("thumb", "👍🏽"),
+    ("cpp", "C++ developer"),
+    ("chef", "Chef"),
+    ("radio", "ฉันชอบฟังวิทยุทุกวัน"),
+    ("rice", "ฉันชอบกินข้าวทุกวัน"),
+    ("shanghai", "我住在上海"),
+    ("sea", "海上有一条船"),
+    ("cities", "東京と京都"),
+    ("tokyo", "東京都のタワー"),
+    ("hyphen", "Wi-Fi, e-mail, O’Brien"),
+    ("joined", "WiFi, email, OBrien"),
+    ("near", "wild east, gmail of Gabrielle"),
+    ("spaced", "wi fi, e mail, O Brien"),
+    ("key1", "0123456789abcdef0123456789abcdef01"),
+    ("key2", "0123456789abcdef0123456789abcdef02"),
+    ("dots", "..."),
+    ("empty", ""),
+];
+
+/// What a user types, and the ids in [`TEXTS`] that the search finds.
+const SEARCHES: [(&str, &[&str]); 17] = [
+    ("🍐", &["pear"]),
+    ("like 🍐", &["pear"]),
+    ("👍", &["thumb"]),
+    ("...", &[]),
+    ("c++", &["cpp"]),
+    ("c", &["chef", "cpp"]),
+    ("วิทยุ", &["radio"]),
+    ("ทุกวัน", &["radio", "rice"]),
+    ("上海", &["shanghai"]),
+    ("海", &["sea", "shanghai"]),
+    ("東京都", &["tokyo"]),
+    ("ワー", &["tokyo"]),
+    ("wi-fi", &["hyphen", "joined", "spaced"]),
+    ("e-mail", &["hyphen", "joined", "spaced"]),
+    ("o'brien", &["hyphen", "joined", "spaced"]),
+    ("wifi email", &["hyphen", "joined"]),
+    ("0123456789abcdef0123456789abcdef02", &["key2"]),
+];
+
+async fn index_and_scan_find_every_script_and_symbol(server: Server) {
+    for manifest in [word_index("a", &["name"]), String::new()] {
+        let class = Class::deploy(&server, "Note", guests::kv(), &manifest).await;
+        let put = |(id, text)| class.object(id).put(&json!({ "name": text })).send();
+        for reply in join_all(TEXTS.map(put)).await {
+            reply.ok();
+        }
+        built(&class).await;
+
+        for (typed, expected) in SEARCHES {
+            let condition = format!("name~={}", json!(typed));
+            assert_eq!(
+                find(&class, &[&condition], "", 1).await,
+                expected,
+                "{typed}"
+            );
+            let count = json!({ "where": { "name": { "search": typed } }, "count": true });
+            let request = class.http.post(format!("{}/query", class.path()));
+            let counted = request.json(&count).send().await.expect(200).json();
+            assert_eq!(counted["count"], expected.len(), "{typed}");
+        }
+        assert_eq!(
+            find(&class, &["name~=\" \""], "", 100).await.len(),
+            TEXTS.len()
+        );
+
+        let moved = json!({ "name": "海上的🍐" });
+        class.object("shanghai").put(&moved).send().await.ok();
+        assert!(find(&class, &["name~=上海"], "", 1).await.is_empty());
+        let found = find(&class, &["name~=🍐"], "", 1).await;
+        assert_eq!(found, ["pear", "shanghai"]);
+    }
+}
+
 /// Words as they are stored, and as the model compares them.
 const WORDS: [(&str, &str); 8] = [
     ("Ben", "ben"),
@@ -97,7 +177,7 @@ impl Person {
         }
     }
 
-    /// The name is a list for some, and a list of members is too long for its rows for some.
+    /// The name is a list for some, and the list of members is long for some.
     fn fields(&self) -> Value {
         let words: Vec<_> = self.words.iter().map(|(stored, _)| *stored).collect();
         let mut members = self.members.clone();
@@ -106,7 +186,7 @@ impl Person {
             _ => json!(words.join(", ")),
         };
         if self.age == 1 {
-            members.resize(INDEX_ELEMENTS_MAX + 1, "other");
+            members.resize(1_001, "other");
         }
         json!({ "name": name, "members": members, "team": self.team, "age": self.age })
     }
@@ -191,10 +271,12 @@ async fn check_any_search(class: &Class, people: &BTreeMap<String, Person>, rng:
 
 async fn long_texts_are_refused_but_old_ones_are_found(server: Server) {
     let class = Class::deploy(&server, "Note", guests::kv(), "").await;
-    let numbers = |count: usize| (0..count).map(|it| it.to_string()).collect::<Vec<_>>();
+    let numbers: Vec<_> = (0..5_000).map(|it| it.to_string()).collect();
+    // Each ideograph adds two terms.
+    let too_long: String = ('\u{4e00}'..).take(TERMS_MAX / 2 + 1).collect();
     for (id, filler) in [
-        ("a", numbers(INDEX_BEGINNINGS_MAX + 1).join(" ")),
-        ("b", numbers(INDEX_BEGINNINGS_MAX / 2).join(" ")),
+        ("a", format!("{too_long} 4999")),
+        ("b", numbers.join(" ")),
         ("c", "x ".repeat(INDEXED_VALUE_BYTES_MAX)),
     ] {
         let name = json!({ "name": format!("{filler} last word") });
@@ -204,7 +286,7 @@ async fn long_texts_are_refused_but_old_ones_are_found(server: Server) {
     let manifest = word_index("a", &["name"]);
     class.redeploy(guests::kv(), &manifest).await.ok();
     built(&class).await;
-    let long = json!({ "name": numbers(INDEX_BEGINNINGS_MAX + 1).join(" ") });
+    let long = json!({ "name": too_long });
     let object = class.object("b");
     let set = json!({ "key": "name", "value": long["name"] });
     for write in [object.patch(&long), object.method("set").json(&set)] {
@@ -219,6 +301,8 @@ async fn long_texts_are_refused_but_old_ones_are_found(server: Server) {
         ("word la", &["a", "b", "c"][..]),
         ("4999 last", &["a", "b"]),
         ("x", &["c"]),
+        ("\u{4e01}\u{4e02}\u{4e03}", &["a"]),
+        ("...", &[]),
         ("", &["a", "b", "c"]),
     ];
     for (text, expected) in searches {

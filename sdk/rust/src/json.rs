@@ -1,10 +1,11 @@
 //! JSON that has the exact value. `serde_json` writes `null` for NaN, for the infinities and for
 //! `Some(None)`, without an error.
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::ser::{self, Error as _};
-use serde::{Serialize, Serializer};
 use serde_json::Error;
+
+use crate::fingerprint::Fingerprint;
 
 /// The levels of arrays and objects that a value can have. The host has the same limit.
 const DEPTH_MAX: usize = 128;
@@ -39,270 +40,17 @@ fn depth(json: &[u8]) -> usize {
     deepest
 }
 
-/// Returns the JSON of a value, or an error if that would be read as another value.
+/// Returns the JSON of a value, or an error if JSON has no form for a part of the value.
 pub(crate) fn exact(value: &(impl Serialize + ?Sized)) -> Result<String, Error> {
-    value.serialize(Check)?;
-    serde_json::to_string(value)
+    with_fingerprint(value).map(|(json, _)| json)
 }
 
-/// Visits all parts of a value, and writes nothing.
-struct Check;
-
-/// What the JSON of a value is.
-enum Form {
-    Null,
-    Other,
-}
-
-type Checked = Result<Form, Error>;
-
-impl Serializer for Check {
-    type Ok = Form;
-    type Error = Error;
-    type SerializeSeq = Self;
-    type SerializeTuple = Self;
-    type SerializeTupleStruct = Self;
-    type SerializeTupleVariant = Self;
-    type SerializeMap = Self;
-    type SerializeStruct = Self;
-    type SerializeStructVariant = Self;
-
-    fn serialize_f64(self, number: f64) -> Checked {
-        if number.is_finite() {
-            return Ok(Form::Other);
-        }
-        Err(Error::custom(format!("JSON has no {number}")))
-    }
-
-    fn serialize_f32(self, number: f32) -> Checked {
-        self.serialize_f64(number.into())
-    }
-
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Checked {
-        match value.serialize(self)? {
-            Form::Null => Err(Error::custom(
-                "`Some` of a value whose JSON is null would come back as `None`",
-            )),
-            Form::Other => Ok(Form::Other),
-        }
-    }
-
-    fn serialize_none(self) -> Checked {
-        Ok(Form::Null)
-    }
-
-    fn serialize_unit(self) -> Checked {
-        Ok(Form::Null)
-    }
-
-    fn serialize_unit_struct(self, _: &str) -> Checked {
-        Ok(Form::Null)
-    }
-
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Checked {
-        value.serialize(self)
-    }
-
-    fn serialize_newtype_variant<T: Serialize + ?Sized>(
-        self,
-        _: &str,
-        _: u32,
-        _: &str,
-        value: &T,
-    ) -> Checked {
-        value.serialize(self).map(|_| Form::Other)
-    }
-
-    fn serialize_unit_variant(self, _: &str, _: u32, _: &str) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_bool(self, _: bool) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_i8(self, _: i8) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_i16(self, _: i16) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_i32(self, _: i32) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_i64(self, _: i64) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_i128(self, _: i128) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_u8(self, _: u8) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_u16(self, _: u16) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_u32(self, _: u32) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_u64(self, _: u64) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_u128(self, _: u128) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_char(self, _: char) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_str(self, _: &str) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_bytes(self, _: &[u8]) -> Checked {
-        Ok(Form::Other)
-    }
-
-    fn serialize_seq(self, _: Option<usize>) -> Result<Self, Error> {
-        Ok(self)
-    }
-
-    fn serialize_tuple(self, _: usize) -> Result<Self, Error> {
-        Ok(self)
-    }
-
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Self, Error> {
-        Ok(self)
-    }
-
-    fn serialize_tuple_variant(self, _: &str, _: u32, _: &str, _: usize) -> Result<Self, Error> {
-        Ok(self)
-    }
-
-    fn serialize_map(self, _: Option<usize>) -> Result<Self, Error> {
-        Ok(self)
-    }
-
-    fn serialize_struct(self, _: &str, _: usize) -> Result<Self, Error> {
-        Ok(self)
-    }
-
-    fn serialize_struct_variant(self, _: &str, _: u32, _: &str, _: usize) -> Result<Self, Error> {
-        Ok(self)
-    }
-}
-
-impl ser::SerializeSeq for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
-}
-
-impl ser::SerializeTuple for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
-}
-
-impl ser::SerializeTupleStruct for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
-}
-
-impl ser::SerializeTupleVariant for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
-}
-
-impl ser::SerializeMap for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        key.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
-}
-
-impl ser::SerializeStruct for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_field<T: Serialize + ?Sized>(
-        &mut self,
-        _: &'static str,
-        value: &T,
-    ) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
-}
-
-impl ser::SerializeStructVariant for Check {
-    type Ok = Form;
-    type Error = Error;
-
-    fn serialize_field<T: Serialize + ?Sized>(
-        &mut self,
-        _: &'static str,
-        value: &T,
-    ) -> Result<(), Error> {
-        value.serialize(Self).map(drop)
-    }
-
-    fn end(self) -> Checked {
-        Ok(Form::Other)
-    }
+/// Like [`exact`], and also returns the fingerprint of the value.
+pub(crate) fn with_fingerprint(
+    value: &(impl Serialize + ?Sized),
+) -> Result<(String, Fingerprint), Error> {
+    let fingerprint = Fingerprint::of(value)?;
+    Ok((serde_json::to_string(value)?, fingerprint))
 }
 
 #[cfg(test)]

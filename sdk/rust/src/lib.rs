@@ -63,6 +63,8 @@ mod event;
 #[cfg(target_family = "wasm")]
 mod exports;
 mod failure;
+mod fingerprint;
+mod foreign;
 mod host;
 pub mod http;
 mod json;
@@ -76,6 +78,8 @@ mod state;
 pub mod task;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
+mod traits;
+mod transient;
 mod trigger;
 mod turn;
 mod user;
@@ -89,13 +93,14 @@ pub use config::config;
 pub use context::ObjectRef;
 pub use event::emit;
 pub use oprc_sdk_macros::{class, interface, methods, transient};
-pub use query::{Condition, Field, Found, Page, Query};
+pub use query::{Condition, Field, Found, Ordered, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;
 pub use serde_json::json;
 pub use state::{
     Entry, FieldList, FieldMap, Lazy, StoredState, delete_object, erase_object, with_changes,
 };
+pub use transient::Transient;
 pub use trigger::{Action, Change};
 pub use user::User;
 pub use value::Value;
@@ -111,8 +116,9 @@ pub mod __private {
     };
     pub use crate::http::{Serve, handler};
     pub use crate::registry::{ClassEntry, InterfaceEntry, Kind, MethodEntry, Public};
-    pub use crate::schema::{MethodSchema, state_schema};
+    pub use crate::schema::{MethodSchema, Note, Notes, state_schema};
     pub use crate::state::{State, Stored, authorize, erase, lend, read, upgrade, write};
+    pub use crate::traits::{Comparer, Equalities, Lacks, Traits};
     pub use crate::turn::{assigned, running_class};
     pub use crate::workflow::{WorkflowResult, run_workflow};
 }

@@ -6,6 +6,7 @@
 //! - `tag` wraps a branch of a union, and a map can be an array of pairs.
 //! - An object with `properties` has no other members, unless it says so.
 //! - A required member can be absent if it has a default, or the initial value of its field has it.
+//!   The latter does not hold if the root has `"fillsMembers": false`.
 //! - References, unions and members can be combined, as for a flattened enum of Rust.
 //!
 //! What cannot be translated allows any value.
@@ -86,6 +87,9 @@ impl<'d> Translation<'d> {
 
     /// Translates the schema of a field, whose `default` is its initial value.
     pub(super) fn field(&mut self, node: &'d Value) -> Schema {
+        if self.document["fillsMembers"] == false {
+            return self.part(node);
+        }
         self.translate(node, &node["default"])
     }
 

@@ -1,21 +1,30 @@
 //! `#[oprc::class]`: the fields of a struct.
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote, quote_spanned};
+use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::ext::IdentExt as _;
 use syn::spanned::Spanned as _;
 use syn::{Error, Field, Fields, ItemStruct, Result};
 
+use crate::crate_source::SourceItem;
+use crate::data_types::reachable;
+use crate::literals::{Origin, Source};
 use crate::marks::{conditions, doc_text, reject_options};
 use crate::types::{arguments_of, find_name, is_shared_mutable, without_self};
-use crate::{crate_source, expiring, literals};
+use crate::{crate_source, expiring, notes, serde_checks};
 
 pub(crate) fn expand(options: TokenStream, item: ItemStruct) -> TokenStream {
-    let error = check(options, &item).err();
+    let items = crate_source::read();
+    let mut errors = serde_checks::check(&item, &items);
+    errors.extend(check(options, &item).err());
     // A struct with a mistake still gets what it can, so that the compiler reports only that.
-    let generated = item.generics.params.is_empty().then(|| generate(&item));
-    let error = error.map(Error::into_compile_error);
-    quote!(#item #generated #error)
+    let generated = item
+        .generics
+        .params
+        .is_empty()
+        .then(|| generate(&item, &items));
+    let errors = errors.into_iter().map(Error::into_compile_error);
+    quote!(#item #generated #(#errors)*)
 }
 
 fn check(options: TokenStream, item: &ItemStruct) -> Result<()> {
@@ -42,12 +51,15 @@ fn check(options: TokenStream, item: &ItemStruct) -> Result<()> {
     }
 }
 
-fn generate(item: &ItemStruct) -> TokenStream {
+fn generate(item: &ItemStruct, items: &[SourceItem]) -> TokenStream {
     let class = &item.ident;
     let doc = doc_text(&item.attrs);
-    let items = crate_source::read();
-    let expiring = expiring::fields_of(class, &items).into_iter();
-    let (literals, computed) = literals::fields_of(class, &items);
+    let expiring = expiring::fields_of(class, items).into_iter();
+    let (literals, computed) = literal_and_computed(item, items);
+    let named_fields = || item.fields.iter().filter(|field| field.ident.is_some());
+    let comparers = named_fields().map(|field| trait_constant(class, field, "COMPARER"));
+    let equalities = named_fields().map(|field| equalities(class, field, items));
+    let notes = notes::of_crate(items);
     let names = format_ident!("{class}Fields");
     let initial = quote_spanned!(class.span()=> <#class as ::core::default::Default>::default());
 
@@ -55,13 +67,22 @@ fn generate(item: &ItemStruct) -> TokenStream {
     let (stored, (declared, named)): (Vec<_>, (Vec<_>, Vec<_>)) = fields.unzip();
     let shared = item.fields.iter().filter_map(shared_field);
     quote! {
-        #[allow(dead_code, missing_docs, private_interfaces, unreachable_pub)]
+        #[allow(dead_code, missing_docs, private_interfaces, unreachable_pub, unused_imports)]
         const _: () = {
+            use ::oprc::__private::Lacks as _;
+
+            ::oprc::__private::inventory::submit!(::oprc::__private::Notes(&[#(#notes),*]));
+            ::oprc::__private::inventory::submit! {
+                ::oprc::__private::Equalities(&[#(#equalities),*])
+            }
+
             impl ::oprc::__private::State for #class {
                 const DOC: &'static str = #doc;
                 const EXPIRING: &'static [&'static str] = &[#(#expiring),*];
                 const LITERALS: &'static [&'static str] = &[#(#literals),*];
                 const COMPUTED: &'static [&'static str] = &[#(#computed),*];
+                const COMPARERS: &'static [::core::option::Option<::oprc::__private::Comparer>] =
+                    &[#(#comparers),*];
 
                 fn initial() -> Self {
                     #initial
@@ -88,6 +109,43 @@ fn generate(item: &ItemStruct) -> TokenStream {
             }
         };
     }
+}
+
+/// Returns the names of the fields whose initial value is a literal, and of those that compute it.
+fn literal_and_computed(item: &ItemStruct, items: &[SourceItem]) -> (Vec<String>, Vec<String>) {
+    let (mut literals, mut computed) = (Vec::new(), Vec::new());
+    for field in &item.fields {
+        let name = field.ident.iter().map(|name| name.unraw().to_string());
+        match Source::new(items).of_member_default(&item.ident, field) {
+            Origin::Literal(_) => literals.extend(name),
+            Origin::Unknown => {}
+            Origin::Computed => computed.extend(name),
+        }
+    }
+    (literals, computed)
+}
+
+/// Names a constant of `Traits` for the values that a field stores.
+fn trait_constant(class: &syn::Ident, field: &Field, constant: &str) -> TokenStream {
+    let wrappers = ["Lazy", "FieldMap", "FieldList"].iter();
+    let wrapped = wrappers
+        .filter_map(|it| arguments_of(&field.ty, it))
+        .flatten()
+        .next();
+    let ty = without_self(wrapped.unwrap_or(&field.ty), class);
+    let (cfg, constant) = (conditions(&field.attrs), format_ident!("{constant}"));
+    quote!(#cfg <::oprc::__private::Traits<#ty>>::#constant)
+}
+
+/// The elements of `Equalities` for a field. `Debug` is slow, so only an untagged enum needs it.
+fn equalities(class: &syn::Ident, field: &Field, items: &[SourceItem]) -> TokenStream {
+    let equality = trait_constant(class, field, "EQUALITY");
+    let types = reachable(field.ty.to_token_stream(), items);
+    if types.iter().all(|ty| ty.untagged_variants().is_empty()) {
+        return equality;
+    }
+    let by_debug = trait_constant(class, field, "DEBUG_EQUALITY");
+    quote!(#equality, #by_debug)
 }
 
 /// The element of `State::shared_fields` for a field.

@@ -6,12 +6,15 @@
 
 mod class;
 mod crate_source;
+mod data_types;
 mod expiring;
 mod interface;
 mod literals;
 mod marks;
 mod member;
 mod methods;
+mod notes;
+mod serde_checks;
 mod stubs;
 mod types;
 

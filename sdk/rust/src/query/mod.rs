@@ -12,11 +12,11 @@ use serde::de::DeserializeOwned;
 use self::wire::{Count, Item, Objects, Request};
 use crate::calls::Callee;
 use crate::duration::milliseconds;
-use crate::failure::abort;
+use crate::failure::{abort, invalid_argument};
 use crate::host::context;
 use crate::state::{FieldMap, expiry, new_members, own_writes, storage};
 use crate::value::{Value, to_json};
-use crate::{access, registry, turn};
+use crate::{access, foreign, registry, schema, turn};
 
 /// The name of a field of the class `C`, whose value is a `T`. Each field of a class is a member of
 /// its constant `FIELDS`.
@@ -24,6 +24,19 @@ pub struct Field<C, T> {
     key: Cow<'static, str>,
     types: PhantomData<fn(C) -> T>,
 }
+
+/// A type that a query can use in a range or an ordering: any [`Value`] with `PartialOrd`.
+///
+/// An index sorts the values as `PartialOrd` does. If it cannot, as for an IP address or a struct,
+/// the query ends the call.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no order, so a query cannot use it in a range or an ordering",
+    note = "add `#[derive(PartialEq, PartialOrd)]` to your own type, or compare it with `eq` or `ne`"
+)]
+pub trait Ordered: Value + PartialOrd {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Value + PartialOrd> Ordered for T {}
 
 /// A condition for [`Query::filter`], from a method of [`Field`] such as [`Field::eq`].
 #[must_use]
@@ -103,6 +116,22 @@ impl<C, T> Field<C, T> {
         self.followed_by(separator, &name.replace('~', "~0").replace('/', "~1"))
     }
 
+    /// Ends the call if an index would sort this member differently than its type does. For a
+    /// whole field, the schema tells that to the host.
+    fn check_order(&self)
+    where
+        T: Ordered,
+    {
+        if self.key.contains("#/") && !schema::is_order_of_member::<T>() {
+            invalid_argument(&format!(
+                "an index cannot sort the member {} in the order of {}; store the value in a \
+                 field of its own, or as a number or a string",
+                self.key,
+                std::any::type_name::<T>()
+            ));
+        }
+    }
+
     fn followed_by<U>(&self, separator: &str, rest: &str) -> Field<C, U> {
         Field {
             key: [&self.key, separator, rest].concat().into(),
@@ -138,32 +167,36 @@ impl<C: Callee, T: Value> Field<C, T> {
     /// The field is less than the value.
     pub fn lt<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
-        T: Borrow<V>,
+        T: Borrow<V> + Ordered,
     {
+        self.check_order();
         self.condition("lt", value)
     }
 
     /// The field is less than the value, or equal.
     pub fn lte<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
-        T: Borrow<V>,
+        T: Borrow<V> + Ordered,
     {
+        self.check_order();
         self.condition("lte", value)
     }
 
     /// The field is greater than the value.
     pub fn gt<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
-        T: Borrow<V>,
+        T: Borrow<V> + Ordered,
     {
+        self.check_order();
         self.condition("gt", value)
     }
 
     /// The field is greater than the value, or equal.
     pub fn gte<V: Serialize + ?Sized>(&self, value: &V) -> Condition<C>
     where
-        T: Borrow<V>,
+        T: Borrow<V> + Ordered,
     {
+        self.check_order();
         self.condition("gte", value)
     }
 
@@ -256,12 +289,14 @@ impl<C> Query<C> {
     }
 
     /// Orders the objects by this field, smallest first. A later order breaks its ties.
-    pub fn ascending<T: Value>(self, field: Field<C, T>) -> Self {
+    pub fn ascending<T: Ordered>(self, field: Field<C, T>) -> Self {
+        field.check_order();
         self.order("", &field.key)
     }
 
     /// Like [`Self::ascending`], but largest first.
-    pub fn descending<T: Value>(self, field: Field<C, T>) -> Self {
+    pub fn descending<T: Ordered>(self, field: Field<C, T>) -> Self {
+        field.check_order();
         self.order("-", &field.key)
     }
 
@@ -388,13 +423,18 @@ impl<C> Found<C> {
         };
         if json.is_none() && self.is_local && !key.contains('/') {
             abort(&format!(
-                "the object {} has not stored the field {key}, whose initial value is computed or \
-                 a struct; run `oprc class upgrade` to store it",
+                "the object {} has not stored the field {key}, whose initial value is computed; \
+                 run `oprc class upgrade` to store it",
                 self.id
             ));
         }
         let json = json.as_ref()?;
         let value = storage::from_json(key, json);
+        if !self.is_local
+            && let Err(loss) = foreign::check_kept(json, &value)
+        {
+            abort(&format!("the field {key} of the object {} {loss}", self.id));
+        }
         if new_members::is_computed(json, &value) {
             abort(&format!(
                 "the field {key} lacks a member with a computed default, which a query cannot \

@@ -1,8 +1,13 @@
 //! What a component says about its classes: the document `oprc:classes`, and the shape of their
 //! state.
 
+mod accepted;
 mod defaults;
+mod leaves;
+mod notes;
+mod order;
 mod portable;
+mod samples;
 
 use std::any::TypeId;
 
@@ -10,6 +15,9 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value as Json, json};
 
+use self::defaults::Initial;
+pub use self::notes::{Note, Notes};
+pub(crate) use self::order::is_order_of_member;
 use self::portable::portable;
 use crate::calls::{Answer, is_optional};
 use crate::registry::{self, ClassEntry, Kind, MethodEntry, Public};
@@ -36,6 +44,7 @@ impl MethodSchema {
 
     /// Returns the member `schema` of a method with this name, which ends with an `A`.
     pub fn finish<A: Answer>(mut self, name: &str) -> Json {
+        accepted::widen(self.generator.definitions_mut());
         if TypeId::of::<A::Value>() != TypeId::of::<()>() {
             self.add_answer::<A::Value>("result");
         }
@@ -101,17 +110,40 @@ fn without_presence(schema: Json) -> Json {
 
 /// The JSON Schema of the fields of a class, for `oprc:odgm/stored-state`.
 pub fn state_schema<S: State>() -> Json {
-    let mut generator = SchemaGenerator::default();
-    let mut properties = Map::new();
-    let (state, constants) = (S::initial(), defaults::constants::<S>());
-    for ((name, field), constant) in state.shared_fields().into_iter().zip(constants) {
-        let mut schema = field.schema(&mut generator);
-        if let Some(constant) = constant {
-            schema.insert("default".to_owned(), constant);
-        }
-        properties.insert(format!("{name}{}", field.suffix()), schema.into());
+    let state = S::initial();
+    let fields = state.shared_fields();
+    let generate = || {
+        let mut generator = SchemaGenerator::default();
+        let schemas = Vec::from_iter(fields.iter().map(|(_, it)| it.schema(&mut generator)));
+        (schemas, generator.take_definitions(false))
+    };
+    let (schemas, named) = generate();
+    let mut definitions = defaults::with_exact_members(|| generate().1);
+    for definition in definitions.values_mut() {
+        order::add_to_parts(definition, &named);
     }
-    json!({ "type": "object", "properties": properties, "$defs": generator.definitions() })
+
+    let (mut properties, mut computed) = (Map::new(), Vec::new());
+    let details = defaults::of_fields::<S>().into_iter().zip(S::COMPARERS);
+    for (((name, field), schema), (initial, comparer)) in fields.iter().zip(schemas).zip(details) {
+        // The schema of any JSON is `true`, which cannot have keywords.
+        let mut schema = Json::from(schema.as_object().cloned().unwrap_or_default());
+        order::add_to_field(&mut schema, *comparer, &named);
+        match initial {
+            Initial::Constant(constant) => schema["default"] = constant,
+            Initial::Computed => computed.push(*name),
+            Initial::Unstored => {}
+        }
+        properties.insert(format!("{name}{}", field.suffix()), schema);
+    }
+    json!({
+        "type": "object",
+        "properties": properties,
+        "computed": computed,
+        // Serde does not take a missing member from the initial value of its field.
+        "fillsMembers": false,
+        "$defs": definitions,
+    })
 }
 
 /// The document `oprc:classes`.

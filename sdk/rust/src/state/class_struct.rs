@@ -1,6 +1,7 @@
 //! What the SDK needs to know about the struct of a class.
 
 use super::stored::Stored;
+use crate::traits::Comparer;
 
 /// The struct of a class. `#[oprc::class]` implements it.
 #[diagnostic::on_unimplemented(
@@ -19,6 +20,9 @@ pub trait State: Sized + 'static {
 
     /// The fields for which its `Default` runs other code than a plain `new()` or `default()`.
     const COMPUTED: &'static [&'static str];
+
+    /// The `PartialOrd` of each field in order, or that of its entries or elements.
+    const COMPARERS: &'static [Option<Comparer>];
 
     /// The state of an object that does not exist.
     fn initial() -> Self;

@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use schemars::{Schema, SchemaGenerator};
 
 use super::changes::Changes;
+use super::round_trip;
 use super::storage::{self, Baseline};
 use super::stored::{SecondDefault, Stored, keep_if_computed};
 use crate::json;
@@ -143,6 +144,10 @@ impl<T: Value + Sync> Stored for Lazy<T> {
 
     fn json(&self) -> Option<String> {
         json::exact(&**self).ok()
+    }
+
+    fn storable(&self) -> Option<String> {
+        round_trip::storable::<T>(self)
     }
 
     fn check(&self) {

@@ -13,6 +13,7 @@ mod lazy;
 pub(crate) mod new_members;
 pub(crate) mod own_writes;
 mod replacement;
+mod round_trip;
 pub(crate) mod storage;
 mod stored;
 mod upgrade;
@@ -146,7 +147,7 @@ fn store_initial_values(state: &[(&str, &mut dyn Stored)], maybe_missing: &[Stri
     let missing = fields::missing(maybe_missing);
     for (key, field) in state {
         if missing.iter().any(|missing| missing == key)
-            && let Some(json) = field.json()
+            && let Some(json) = field.storable()
         {
             fields::set(key, json.as_bytes());
         }

@@ -6,8 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::changes::Changes;
-use super::new_members;
 use super::replacement::{self, can_be_change_of, is_compound};
+use super::{new_members, round_trip};
 use crate::bindings::odgm::fields::Field;
 use crate::failure::abort;
 use crate::host::fields;
@@ -35,7 +35,7 @@ pub(super) fn from_state<T: Value>(key: &str, json: &[u8], keeps_defaults: bool)
     let value = from_json(key, json);
     if keeps_defaults
         && new_members::may_be_computed(json, &value)
-        && let Ok(completed) = json::exact(&value)
+        && let Some(completed) = round_trip::storable(&value)
     {
         fields::initialize(key, completed.as_bytes());
     }
@@ -80,23 +80,20 @@ fn inexact(value: &impl Serialize, error: &serde_json::Error) -> String {
     format!("{error}: {json}")
 }
 
-/// Sets a field, unless the value equals its `baseline`. A value that could not be read again ends
-/// the call: it is nested too deeply, or its `Serialize` and `Deserialize` do not agree.
-/// Returns the JSON that it has written.
-pub(crate) fn store<T>(key: &str, value: &T, baseline: Option<&Baseline>) -> Option<String>
-where
-    T: Serialize + DeserializeOwned,
-{
-    let json = json::exact(value);
+/// Sets a field, unless the value equals its `baseline`. A value that would not come back as it is
+/// ends the call. Returns the JSON that it has written.
+pub(crate) fn store<T: Value>(key: &str, value: &T, baseline: Option<&Baseline>) -> Option<String> {
+    let json = json::with_fingerprint(value);
     let is_as = |Baseline(before): &Baseline| match &json {
-        Ok(json) => before == json,
+        Ok((json, _)) => before == json,
         Err(error) => *before == inexact(value, error),
     };
     if baseline.is_some_and(is_as) {
         return None;
     }
     let json = json
-        .and_then(|json| json::parse::<T>(json.as_bytes()).map(|_| json))
+        .map_err(|error| error.to_string())
+        .and_then(|(json, fingerprint)| round_trip::check(value, &json, fingerprint).map(|()| json))
         .unwrap_or_else(|error| abort(&format!("the field {key} cannot be stored: {error}")));
     fields::set(key, json.as_bytes());
     turn::note_write();
@@ -117,10 +114,7 @@ pub(super) fn collect_change(
 
 /// Like [`store`], for a field of the class that a method may have changed or assigned. A new value
 /// ends the expiry of the old one.
-pub(crate) fn store_property<T>(key: &str, value: &T, baseline: Option<&Baseline>)
-where
-    T: Serialize + DeserializeOwned,
-{
+pub(crate) fn store_property<T: Value>(key: &str, value: &T, baseline: Option<&Baseline>) {
     let Some(json) = store(key, value, baseline) else {
         return;
     };

@@ -3,6 +3,7 @@
 use schemars::{Schema, SchemaGenerator};
 
 use super::changes::Changes;
+use super::round_trip;
 use super::storage::{self, Baseline};
 use crate::host::fields;
 use crate::json;
@@ -46,8 +47,13 @@ pub trait Stored {
     /// Adds what [`Self::save`] would store now.
     fn collect_changes(&self, key: &str, baseline: Option<&Baseline>, changes: &mut Changes);
 
-    /// Its JSON, if it is one field and can be stored.
+    /// Its JSON, if it is one field and has a JSON form.
     fn json(&self) -> Option<String> {
+        None
+    }
+
+    /// Like [`Self::json`], but only if that JSON is read as the same value.
+    fn storable(&self) -> Option<String> {
         None
     }
 
@@ -109,6 +115,10 @@ impl<T: Value + Sync> Stored for T {
         json::exact(self).ok()
     }
 
+    fn storable(&self) -> Option<String> {
+        round_trip::storable(self)
+    }
+
     fn schema(&self, generator: &mut SchemaGenerator) -> Schema {
         generator.subschema_for::<T>()
     }
@@ -122,6 +132,7 @@ pub(super) fn keep_if_computed(key: &str, initial: &impl Value, second: Option<S
     if let Some(second) = second
         && let Ok(json) = json::exact(initial)
         && (json.contains(|c| matches!(c, '1'..='9')) || second(key).as_ref() != Some(&json))
+        && round_trip::storable(initial).is_some()
     {
         fields::initialize(key, json.as_bytes());
     }

@@ -109,6 +109,12 @@ fn member_can_be_absent_only_with_a_default() {
     assert_reads(&schema, &[r#"{"volume":1,"bass":2}"#], &[partial, misspelt]);
     schema["default"] = json!({ "bass": 0 });
     assert_reads(&schema, &[partial], &["{}", misspelt]);
+
+    let field = json!({ "properties": { "a": {} }, "required": ["a"], "default": { "a": 0 } });
+    let of_rust = json!({ "properties": { "f": field }, "fillsMembers": false });
+    let types = FieldTypes::new(&of_rust.to_string());
+    assert_eq!(types.check("f", br#"{"a":1}"#), Ok(()));
+    assert!(types.check("f", b"{}").is_err());
 }
 
 #[test]

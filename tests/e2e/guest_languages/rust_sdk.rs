@@ -11,6 +11,13 @@ use serde_json::json;
 
 use super::projects::{Language, build_rust, empty_folder, shell};
 
+/// Adds the crates whose types `declared/src/sample.rs` stores.
+const ADD_VALUE_CRATES: &str = "cargo add schemars -F chrono04,rust_decimal1,uuid1 && \
+    cargo add --no-default-features -F serde chrono@0.4 && \
+    cargo add --no-default-features -F serde rust_decimal@1 && \
+    cargo add --no-default-features -F serde uuid@1 && \
+    cargo add serde_json@1";
+
 /// Creates a project in a folder of this name. A fixed path lets Cargo reuse its work.
 fn new_project(name: &str) -> PathBuf {
     Language::Rust.new_project(&empty_folder(name))
@@ -32,6 +39,7 @@ fn rust_project_passes_its_tests() {
     fs::remove_file(folder.join("src/tests.rs")).unwrap();
     copy(&sources("declared"), &folder).unwrap();
     link_guests(&folder.join("tests"));
+    shell(&folder, ADD_VALUE_CRATES);
 
     let project = Project::at(&folder);
     build_rust(&project);

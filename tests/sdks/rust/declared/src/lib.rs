@@ -1,8 +1,10 @@
 //! Classes for the tests of the Rust SDK, which run in a project of `oprc new`.
 
 mod booking;
+mod invoice;
 mod item;
 mod notebook;
+mod sample;
 mod seat;
 #[cfg(test)]
 mod tests;

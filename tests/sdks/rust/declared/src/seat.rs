@@ -1,7 +1,8 @@
+use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, UNIX_EPOCH};
 
-use oprc::{FieldList, FieldMap, Lazy, context};
+use oprc::{FieldList, FieldMap, Json, Lazy, context, json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +13,11 @@ struct Ticket {
     buyer: String,
 }
 
-/// A member that is 0 is not stored, as if an earlier version had not had the member.
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Receipt {
-    #[serde(default = "random_id", skip_serializing_if = "is_zero")]
+    #[serde(default = "random_id")]
     id: u64,
-    #[serde(default = "seconds_now", skip_serializing_if = "is_zero")]
+    #[serde(default = "seconds_now")]
     at: u64,
 }
 
@@ -29,8 +29,14 @@ fn seconds_now() -> u64 {
     context::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
-fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
+/// Stands for an earlier version of `Seat`, whose receipts had other members.
+#[oprc::class]
+#[derive(Default)]
+struct OldSeat {
+    plain: Json,
+    lazy: Json,
+    map: FieldMap<Json>,
+    list: FieldList<Json>,
 }
 
 /// Has plain fields that expire, and values whose members have computed defaults.
@@ -87,10 +93,13 @@ impl Seat {
     }
 
     pub fn store_old_receipts(&mut self) {
-        self.plain = Some(Receipt { id: 0, at: 1 });
-        self.lazy.push(Receipt { id: 1, at: 0 });
-        self.map.insert("a", Receipt::default());
-        self.list.push_back(Receipt::default());
+        let Ok(()) = oprc::__private::write(|old: &mut OldSeat| {
+            old.plain = json!({ "at": 1 });
+            old.lazy = json!([{ "id": 1 }]);
+            old.map.insert("a", json!({}));
+            old.list.push_back(json!({}));
+            Ok::<_, Infallible>(())
+        });
     }
 
     pub fn receipts(&self) -> Vec<(u64, u64)> {

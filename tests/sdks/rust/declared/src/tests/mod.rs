@@ -4,6 +4,7 @@ mod queries;
 mod server;
 mod stored_values;
 mod unit;
+mod values;
 
 use std::fmt::Debug;
 

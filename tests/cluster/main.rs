@@ -27,6 +27,7 @@ mod exactly_once;
 mod failover;
 mod fault_injection;
 mod guest_logs;
+mod index_rules;
 mod indexed_objects;
 mod indexes;
 mod isolation_races;

@@ -14,6 +14,7 @@ mod purge;
 mod remote_components;
 mod removal;
 mod respelling;
+mod stored_state;
 mod suspension;
 mod uploads;
 mod version_fencing;

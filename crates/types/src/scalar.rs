@@ -78,6 +78,26 @@ pub(crate) fn json_at<'a>(document: &'a str, pointer: &str) -> Option<&'a str> {
     find(document, pointer).ok().flatten().map(RawValue::get)
 }
 
+/// The string that a JSON pointer leads to, with U+FFFD in place of each byte of a lone surrogate.
+pub(crate) fn lossy_text_at(document: &str, pointer: &str) -> Option<String> {
+    struct Lossy;
+    impl Visitor<'_> for Lossy {
+        type Value = String;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a string")
+        }
+
+        fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<String, E> {
+            Ok(String::from_utf8_lossy(bytes).into_owned())
+        }
+    }
+
+    let json = json_at(document, pointer).filter(|json| json.starts_with('"'))?;
+    let mut reader = serde_json::Deserializer::from_str(json);
+    reader.deserialize_bytes(Lossy).ok()
+}
+
 /// The position in a JSON pointer, counted from 1, of the first member that its JSON object lacks.
 /// `None` if the pointer leads to a value, or meets another type than an object on its way.
 pub(crate) fn first_missing_member(document: &str, pointer: &str) -> Option<usize> {

@@ -88,10 +88,12 @@ fn change_in(
     write_set: &WriteSet,
 ) -> Result<Option<UniqueChange>, Problem> {
     let write = write_set.object_write(snapshot);
-    // An object that is not upgraded may have no row, so its key is new to the index.
     let is_upgrade = write_set.keeps_turn;
+    // A new object has no row, not even for the defaults of its fields. An object that is not
+    // upgraded may have none either. So their keys are new to the index.
+    let has_row = snapshot.head.is_some() && !is_upgrade;
     let is_untouched = index.parsed_fields().all(|it| write.keeps(it.key()));
-    if write.change == Change::Keep || (is_untouched && !is_upgrade) {
+    if write.change == Change::Keep || (is_untouched && has_row) {
         return Ok(None);
     }
     // The index of a later state version compares the values after the object's upgrade.
@@ -120,7 +122,8 @@ fn change_in(
             key => key?,
         },
     };
-    if !is_upgrade && unique_key(&index, stored).is_ok_and(|old| old == new) {
+    let is_exempt = snapshot.head.is_none() && new.is_none();
+    if is_exempt || (has_row && unique_key(&index, stored).is_ok_and(|old| old == new)) {
         return Ok(None);
     }
     Ok(Some(UniqueChange {

@@ -54,6 +54,8 @@ pub(crate) struct ClassDefinition {
     pub(crate) name: ClassName,
     /// The entry in the catalog, without the methods and the canary.
     pub(crate) class: Class,
+    /// See [`Class::computed_fields`].
+    pub(crate) computed_fields: Vec<String>,
     /// The team that has deployed it, if any.
     pub(crate) team: Option<Team>,
     digest: Digest,
@@ -373,6 +375,7 @@ impl ClassRegistry {
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
             class: class.without_methods(),
+            computed_fields: class.computed_fields(),
             team: class.settings.team(),
             digest: Digest::from_bytes(&class.digest)?,
             egress,

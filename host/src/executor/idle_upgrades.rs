@@ -20,7 +20,7 @@ use oprc_types::wire::{Consistency, Leadership};
 use oprc_wasm::ClientCall;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::state_upgrade::{computed_fields, upgrade_state};
+use super::state_upgrade::upgrade_state;
 use super::turn_executor::TurnExecutor;
 use crate::mailbox::{MailboxTicket, QueuedCall};
 use crate::problems::{check_deadline, is_unfinished};
@@ -73,11 +73,8 @@ async fn try_upgrade(
         .resolve(name, CallTarget::Object(object))
         .await?;
     let location = turns.locator.locate_for(&class.class, name, object)?;
-    let computed = computed_fields(&class, &location.catalog());
-    let needs_upgrade = |snapshot: &TurnSnapshot| -> Result<bool, Problem> {
-        let keys = computed.iter().map(String::as_str);
-        Ok(snapshot.is_outdated(&class.class)? || snapshot.lacks_any(keys)?)
-    };
+    let needs_upgrade =
+        |snapshot: &TurnSnapshot| snapshot.needs_upgrade(&class.class, &class.computed_fields);
     let is_outdated = || {
         needs_upgrade(&*TurnSnapshot::for_turn(
             name,

@@ -305,7 +305,7 @@ async fn lock(
             continue;
         }
 
-        if snapshot.is_outdated(&class.class)? {
+        if snapshot.needs_upgrade(&class.class, &class.computed_fields)? {
             pin_in_place(|| turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
             continue;
         }

@@ -5,15 +5,14 @@
 //! runs the upgrade hook, commits all its changes or none, and gives the turn back. Calls keep
 //! their order meanwhile, and the task goes on if its caller gives up.
 
-use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{Change, Rejection};
-use oprc_types::catalog::{CatalogView, Class, ClassLimits, UPGRADE_METHOD};
+use oprc_types::catalog::{ClassLimits, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::MethodName;
+use oprc_types::id::{FieldKey, MethodName};
 use oprc_types::limits::MEMORY_MIB;
 use oprc_types::wire::Invoke;
 use oprc_wasm::ClientCall;
@@ -121,16 +120,6 @@ pub(crate) async fn run_hook(
     })
 }
 
-/// The keys of the fields whose initial values `class` computes. Only the catalog has the state
-/// schema, so there are none once a deployment has replaced that version.
-pub(super) fn computed_fields(class: &LoadedClass, catalog: &CatalogView) -> Vec<String> {
-    let stable = catalog.class(class.name.as_str());
-    let canary = stable.and_then(|stable| stable.canary.as_deref());
-    let mut versions = stable.into_iter().chain(canary.map(|canary| &canary.class));
-    let deployed = versions.find(|deployed| deployed.version == class.class.version);
-    deployed.map(Class::computed_fields).unwrap_or_default()
-}
-
 /// Checks that an upgrade leaves no field with a computed initial value missing. Otherwise the
 /// object would need one upgrade after another.
 fn check_computed_fields(
@@ -142,10 +131,10 @@ fn check_computed_fields(
     if write.change == Change::Delete {
         return Ok(());
     }
-    for key in computed_fields(class, &snapshot.location.catalog()) {
-        let is_missing = match write.writes.iter().rfind(|write| write.key == key) {
-            Some(written) => written.value.is_none(),
-            None => !write.keeps(&key) || snapshot.lacks_any(once(key.as_str()))?,
+    for key in &class.computed_fields {
+        let is_missing = match write.value(key) {
+            Some(written) => written.is_none(),
+            None => !write.keeps(key) || snapshot.live_field(&FieldKey::parse(key)?)?.is_none(),
         };
         if is_missing {
             let detail = format!("it has not stored the computed initial value of {key}");

@@ -282,7 +282,7 @@ impl TurnExecutor {
             Span::current().set(|| [partition(snapshot.location.partition.id())]);
 
             if let ResolvedBody::Method(class, _) = &body
-                && snapshot.is_outdated(&class.class)?
+                && snapshot.needs_upgrade(&class.class, &class.computed_fields)?
             {
                 Box::pin(self.upgrade(class, snapshot, ticket, request)).await?;
                 continue;

@@ -323,11 +323,11 @@ fn prepare_read(
     reader: &QueryReader,
     query: &mut QueryObjects,
 ) -> Result<Option<Vec<ObjectId>>, Problem> {
-    if matches!(
-        query.purpose(),
-        QueryPurpose::IndexState | QueryPurpose::Keys
-    ) {
-        return Ok(None);
+    match query.purpose() {
+        // The probe of an upgrade must not wait for that upgrade.
+        QueryPurpose::Probe(probe) if probe.skips_stale => return Ok(None),
+        QueryPurpose::IndexState | QueryPurpose::Keys => return Ok(None),
+        QueryPurpose::Objects | QueryPurpose::Probe(_) => {}
     }
     let catalog = turns.locator.catalog();
     let class = find_class(&catalog, name)?;

@@ -9,10 +9,9 @@ use oprc_odgm::{
     AwakeGuard, Connection, DueField, FieldRange, Head, OutgoingMessage, Reader, Rejection,
     TimerTotals,
 };
-use oprc_types::catalog::{Class, Index, STATE_VERSION_FIELD, stored_state_version};
+use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::indexes::IndexField;
 use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{ConnectionId, Field, Tag};
@@ -186,8 +185,7 @@ impl TurnSnapshot {
         }
     }
 
-    /// Whether the object exists and needs an upgrade: it has another state version than `class`,
-    /// or lacks an indexed field whose initial value is computed.
+    /// Whether the object exists, and has another state version than `class`.
     ///
     /// # Errors
     /// `stale-class` if newer code has upgraded it. The database cannot be read, or the stored
@@ -204,22 +202,23 @@ impl TurnSnapshot {
             let detail = "a deployment has upgraded the object";
             return Err(Problem::not_run(Code::StaleClass, detail));
         }
-        let indexes = class.settings.indexes.iter();
-        let indexes = indexes.filter(|index| index.has_computed_field());
-        let fields = indexes.flat_map(Index::parsed_fields);
-        let computed = fields.filter(|field| field.is_computed());
-        Ok(stored != current || self.lacks_any(computed.map(IndexField::key))?)
+        Ok(stored != current)
     }
 
-    /// Whether the object exists, and one of these fields is missing or has expired.
+    /// Whether the object is [outdated](Self::is_outdated), or lacks one of the `computed` fields.
+    /// A method runs only afterwards, because its own queries could otherwise wait for the upgrade.
     ///
     /// # Errors
-    /// The database cannot be read.
-    pub(crate) fn lacks_any<'k>(
+    /// Those of [`Self::is_outdated`].
+    pub(crate) fn needs_upgrade(
         &self,
-        keys: impl Iterator<Item = &'k str>,
+        class: &Class,
+        computed: &[String],
     ) -> Result<bool, Problem> {
-        for key in keys.filter(|_| self.head.is_some()) {
+        if self.is_outdated(class)? {
+            return Ok(true);
+        }
+        for key in computed.iter().filter(|_| self.head.is_some()) {
             if self.live_field(&FieldKey::parse(key)?)?.is_none() {
                 return Ok(true);
             }

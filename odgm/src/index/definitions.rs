@@ -16,7 +16,7 @@ use super::keys::{EXPIRY_BIT, INCOMPLETE_BIT, row_key};
 use super::outdated_rows::{
     PREPARED_SECTION, STALE_SECTION, delete_prepared, is_outdated, stored_version,
 };
-use super::rows::{ObjectWrite, RowWrite, row_tag, written_values};
+use super::rows::{ObjectWrite, RowWrite, keeps_fields, row_tag, written_values};
 use super::values::IndexValues;
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
@@ -200,8 +200,7 @@ fn prepare_rows(
             cleared: &upgrade.cleared,
         };
         stored.read(state, class, object, head)?;
-        let keeps_fields = matches!(write.change, Change::Keep | Change::Merge);
-        let upgraded = written_values(&stored, keeps_fields, write);
+        let upgraded = written_values(&stored, keeps_fields(write.change), write);
         let version = stored_version(state, class, object, head)?;
 
         for index in &mut indexes.items {

@@ -18,18 +18,17 @@ use super::keys::meets_condition;
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::{Head, TIME_PREFIX, parse_row_value};
+use crate::storage::read_meter::{self, LOOKUP_BYTES};
 use crate::storage::scan::ScanSource;
 
 /// `Feature::IndexRules`.
 const EXPIRY_SECTION: u8 = 0xe0;
-/// With more expired objects in a partition, a query waits until the timers have caught up.
-const EXPIRED_OBJECTS_MAX: usize = 256;
 
 fn row(position: u8, time: &[u8]) -> Vec<u8> {
     [&[EXPIRY_SECTION, position], time].concat()
 }
 
-/// The fields of an index that have rules, each after its position.
+/// The position and the field of each rule in an index.
 fn ruled_fields(index: &Index) -> impl Iterator<Item = (u8, IndexField<'_>)> {
     let fields = (0..).zip(index.parsed_fields());
     fields.filter(|(_, field)| field.rule.is_some())
@@ -95,10 +94,8 @@ pub(super) fn expiry_moves(
 }
 
 /// The objects with a field that has expired at `now_ms`, and whose default meets the conditions of
-/// the query. `rows` is the prefix of the index.
-///
-/// # Errors
-/// [`OdgmError::Outdated`] without any object if there are too many, so that the query waits.
+/// the query. `rows` is the prefix of the index. The [`read_meter`] of the query bounds their
+/// number.
 pub(super) fn expired_objects(
     state: ScanSource<'_>,
     rows: &[u8],
@@ -117,9 +114,8 @@ pub(super) fn expired_objects(
             let (id, _) = parse_row_value(value)
                 .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
             objects.insert(id.to_owned());
-            if objects.len() > EXPIRED_OBJECTS_MAX {
-                return Err(OdgmError::Outdated(Vec::new()));
-            }
+            // The query will look the object up.
+            read_meter::count(LOOKUP_BYTES);
         }
     }
     Ok(objects)

@@ -96,7 +96,7 @@ fn word_keys(field: IndexField<'_>, content: &[u8], value: &Scalar<'_>) -> Vec<V
     beginnings.into_iter().map(key).collect()
 }
 
-/// What the only row of a list has, if the list is too long for a row for each element.
+/// The element key of the one row that stands for a list which is too long for a row per element.
 pub(super) fn long_list_key(field: IndexField<'_>) -> Vec<u8> {
     vec![directed(field, LONG_LIST)]
 }
@@ -165,17 +165,18 @@ pub(super) fn is_about_elements(condition: &Condition) -> bool {
 
 /// The bit in [`crate::records::StoredIndex::list_bits`] for the rows of expiring fields.
 pub(super) const EXPIRY_BIT: u32 = 1 << (2 * INDEX_FIELDS_MAX);
-/// The same for the marks of objects that lack a computed field.
+/// The bit for the marks of objects that lack a computed field.
 pub(super) const INCOMPLETE_BIT: u32 = EXPIRY_BIT << 1;
 
-/// The bit for a single value that can be compared, in the field at `position`.
-fn single_value_bit(position: usize) -> u32 {
+/// The bit for any other value than a list, or for a missing value, in the field at `position`.
+fn no_list_bit(position: usize) -> u32 {
     INCOMPLETE_BIT << (1 + position)
 }
 
-/// The first condition that compares a single value with a field which has only ever had lists,
-/// according to the `list_bits` of an index with rules. The condition's author probably means
-/// `has`. Among other values, a list merely does not match, so it cannot fail anybody's query.
+/// The first condition that compares a single value with a field in which each object has always
+/// had a list, according to the `list_bits` of an index with rules. The condition's author means
+/// `has`. If any object has had no list there, a list merely does not match, so that one object
+/// cannot fail the queries for the other objects.
 pub(super) fn condition_on_lists<'c>(
     index: &Index,
     conditions: &'c [Condition],
@@ -186,7 +187,7 @@ pub(super) fn condition_on_lists<'c>(
         let list = list_bit(position, LIST);
         field
             .rule
-            .filter(|_| list_bits & (list | single_value_bit(position)) == list)?;
+            .filter(|_| list_bits & (list | no_list_bit(position)) == list)?;
         let mut of_field = conditions.iter().filter(|it| it.field == field.path);
         of_field.find(|condition| needs_single_value(condition))
     })
@@ -213,12 +214,11 @@ pub(super) fn list_bits(
             0
         }
     };
-    let kind = whole.first().map(|byte| directed(field, *byte));
-    let single = match (field.rule, kind) {
-        (Some(_), Some(BOOL | NUMBER | TEXT | TIME)) => single_value_bit(position),
+    let no_list = match field.rule {
+        Some(_) if !whole.is_empty() && bit(whole, LIST) == 0 => no_list_bit(position),
         _ => 0,
     };
-    single | bit(whole, LIST) | elements.first().map_or(0, |first| bit(first, LONG_LIST))
+    no_list | bit(whole, LIST) | elements.first().map_or(0, |first| bit(first, LONG_LIST))
 }
 
 /// The rows that do not tell whether their objects meet the conditions: those of long lists for

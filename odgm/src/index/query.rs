@@ -19,6 +19,7 @@ use oprc_types::limits::{
 use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::extent::Span;
+use super::keys::EXPIRY_BIT;
 use super::own_writes::{OwnWrites, PendingWrite, QueriedObject};
 use super::query_rows::{QueriedPartition, Row, RowMerge, check_none_outdated, parse_row};
 use super::search::inexact_searches;
@@ -143,7 +144,8 @@ impl QueryReader {
     }
 
     /// Calls `read`, unless the query turns out to take long. It then belongs on a thread that may
-    /// block: a scan always, and a search if many objects have only some of its words.
+    /// block: a scan always, a search if many objects have only some of its words, and any query if
+    /// many fields have expired and are not deleted yet.
     pub fn if_short<T>(
         &self,
         query: &QueryObjects,
@@ -151,11 +153,19 @@ impl QueryReader {
     ) -> Option<T> {
         if query.is_scan {
             None
-        } else if query.is_search() {
+        } else if query.is_search() || self.has_expiry_rows(query) {
             read_within(SHORT_SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query))
         } else {
             Some(read(self, query))
         }
+    }
+
+    fn has_expiry_rows(&self, query: &QueryObjects) -> bool {
+        let may_have = |partition: &QueriedPartition| {
+            let cached = partition.indexes.as_ref();
+            cached.is_none_or(|all| all.items.iter().any(|it| it.list_bits & EXPIRY_BIT != 0))
+        };
+        query.index.has_rules() && self.partitions.iter().any(may_have)
     }
 
     /// Calls `read` for a query that is not [short](Self::if_short).
@@ -171,6 +181,12 @@ impl QueryReader {
             return read(self, query);
         }
         read_within(SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query)).unwrap_or_else(|| {
+            if !query.is_search() {
+                let detail = "too many indexed fields have expired, and are not deleted yet";
+                let hint = "repeat the query later; a read-only class does not delete them";
+                let problem = Problem::not_run(Code::Overloaded, detail).hint(hint);
+                return Err(OdgmError::Query(problem));
+            }
             let detail = "too many objects have only some of the searched words";
             let hint = "search for a rarer word, or add a condition on another field of the index";
             let problem = Problem::new(Code::Invalid, detail).hint(hint);

@@ -473,7 +473,7 @@ impl QueriedPartition {
                 _ => Err(too_many_long_lists(query)),
             }
         };
-        // The limits of a transaction and of `expired_objects` bound the replaced objects.
+        // The limits of a transaction and the read meter bound the replaced objects.
         Ok([
             compute(undecided, SCAN_BYTES_MAX)?,
             compute(replaced, usize::MAX)?,

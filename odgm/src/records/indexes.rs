@@ -32,7 +32,7 @@ pub(crate) struct StoredIndex {
     /// Two bits for each field, from the lowest on: a row has had a list there, and a row has had a
     /// list that is too long for a row each. In an index with rules, the next two bits tell that a
     /// field has had an expiry, and that an object has lacked a computed field. One bit for each
-    /// field follows, which tells that it has had a single value. A bit is never cleared. A query
+    /// field follows, which tells that a row has had no list. A bit is never cleared. A query
     /// searches for such rows only if their bit is set.
     #[prost(uint32, tag = "5")]
     pub(crate) list_bits: u32,

@@ -230,7 +230,7 @@ class StateModel:
 
         for name, (kind, codec) in self.collections.items():
             properties[f"{name}/*" if kind is FieldMap else f"{name}/#"] = codec.schema(definitions)
-        schema = {"type": "object", "properties": properties, "computed": computed}
+        schema = {"type": "object", "properties": properties, "computedFields": computed}
         return json_text.write(schema | {"$defs": definitions}).decode()
 
     def upgrade(self, from_version: int, fields: Fields) -> None:

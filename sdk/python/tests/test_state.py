@@ -78,7 +78,7 @@ class StateTest(unittest.TestCase):
         properties = schema["properties"]
         defaults = {name: one["default"] for name, one in properties.items() if "default" in one}
         self.assertEqual(defaults, {"price": "1.10", "note": None, "roles": ["admin"]})
-        self.assertEqual(schema["computed"], ["serial", "terms", "place"])
+        self.assertEqual(schema["computedFields"], ["serial", "terms", "place"])
 
     def test_schema_declares_the_constant_defaults_of_members(self) -> None:
         [line] = json.loads(MODEL.schema())["$defs"].values()
@@ -95,7 +95,7 @@ class StateTest(unittest.TestCase):
                 self.code = uuid4().hex
 
         model = StateModel(Ticket)
-        self.assertEqual(json.loads(model.schema())["computed"], ["code", "prize"])
+        self.assertEqual(json.loads(model.schema())["computedFields"], ["code", "prize"])
         model.upgrade(1, self.fields)
         texts = self.fields.texts()
         self.assertEqual((len(json.loads(texts["code"])), texts["prize"]), (32, "null"))

@@ -50,7 +50,7 @@ export function describeState(
     mapMembers(Object.keys(schemas), (name) => withOrders(schemas[name], $defs));
   return stringify({
     ...(codec.withTags({ type, properties: finished(fields), $defs: finished($defs) }) as object),
-    computed,
+    computedFields: computed,
     stringOrder: "utf-16",
     // A record is written with the members that it was read with, so a rollback loses none.
     keepsUnknownMembers: true,

@@ -33,7 +33,7 @@ test("each initial value is a default or computed, and an upgrade stores the com
     computed: ["serial", "prize"],
     unset: ["note"],
   };
-  const { properties, computed } = described(Ticket, schema);
+  const { properties, computedFields: computed } = described(Ticket, schema);
   assert.deepEqual(computed, ["terms", "halves", "serial", "prize"]);
   assert.deepEqual(
     Object.keys(properties).filter((name) => "default" in properties[name]),
@@ -51,7 +51,7 @@ test("all initial values are computed if the construction needs an object", () =
     owner = assert.fail("there is no object");
   }
   const properties = { owner: TEXT, status: TEXT, note: OPTIONAL };
-  const { computed } = described(Owned, { properties, computed: ["owner"], unset: ["note"] });
+  const { computedFields: computed } = described(Owned, { properties, computed: ["owner"], unset: ["note"] });
   assert.deepEqual(computed, ["owner", "status"]);
 });
 

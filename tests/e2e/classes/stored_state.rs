@@ -12,7 +12,8 @@ use crate::objects::queries::index;
 embedded!(
     narrower_type_is_refused,
     migration_has_the_clock_and_the_random_numbers_of_its_dry_run,
-    queries_follow_the_configuration_of_the_migration
+    queries_follow_the_configuration_of_the_migration,
+    migration_after_a_new_configuration_passes_a_unique_index
 );
 
 const BILLS: u64 = 40;
@@ -83,6 +84,23 @@ async fn queries_follow_the_configuration_of_the_migration(server: Server) {
     set_read_only(&class, false).await;
     assert_eq!(count(&class, "currency=EUR").await, 0);
     assert_eq!(count(&class, "currency=CHF").await, BILLS);
+}
+
+async fn migration_after_a_new_configuration_passes_a_unique_index(server: Server) {
+    let unique = index("title", &["title"]) + "unique = true\n";
+    let class = Class::deploy(&server, "Bill", guests::bill(1), &unique).await;
+    let bill = json!({ "stage": "sent", "title": "a" });
+    class.object("a").put(&bill).send().await.ok();
+    set_read_only(&class, true).await;
+    class
+        .redeploy_carefully(guests::bill(3), &unique)
+        .await
+        .ok();
+    let configure = ["class", "config", "set", &class.name, "CURRENCY=EUR"];
+    server.cli(&configure).await.ok();
+    set_read_only(&class, false).await;
+
+    assert_eq!(count(&class, "title=a").await, 1);
 }
 
 /// A class with bills of the state version 1.

@@ -14,7 +14,9 @@ embedded!(
     added_and_deleted_fields_have_their_defaults,
     computed_values_are_stored_before_a_query_needs_them,
     expired_field_has_its_default,
-    long_values_are_exact_or_refused
+    long_values_are_exact_or_refused,
+    default_is_a_value_in_a_unique_index,
+    list_fails_no_query_for_other_objects
 );
 
 const READONLY: &str = "readonly = ['ids']\n";
@@ -77,8 +79,15 @@ async fn computed_values_are_stored_before_a_query_needs_them(server: Server) {
         put(&class, "a", json!({ "title": "own" })).await;
         let request = json!({ "order": ["-serial"], "scan": true }).to_string();
         let own = class.object("a");
-        let found = own.invoke("write-and-find", json!([class.name, request]));
+        let found = own.invoke("find-in-turn", json!([class.name, request]));
         assert_eq!(found.await.expect(200).json(), json!(["c", "b", "a"]));
+
+        // Its query returns a computed field that is in no index.
+        put(&class, "e", json!({ "serial": "e" })).await;
+        let request = json!({ "where": { "serial": "e" }, "fields": ["label"], "scan": true });
+        let own = class.object("e");
+        let found = own.invoke("find-in-turn", json!([class.name, request.to_string()]));
+        assert_eq!(found.await.expect(200).json(), json!(["e"]));
 
         put(&class, "d", json!({ "serial": "x" })).await;
         let path = format!("{}/objects?where=serial%3Dx&field=label", class.path());
@@ -156,6 +165,28 @@ async fn long_values_are_exact_or_refused(server: Server) {
         .send()
         .await
         .ok();
+}
+
+async fn default_is_a_value_in_a_unique_index(server: Server) {
+    let manifest = indexes(&["level"]) + "unique = true\n";
+    let class = Class::deploy(&server, "Task", guests::initial_values(), &manifest).await;
+    put(&class, "a", json!({ "title": "a" })).await;
+    for fields in [json!({ "title": "b" }), json!({ "level": "medium" })] {
+        let refused = class.object("b").put(&fields).send().await;
+        refused.problem(Code::UniqueViolation);
+    }
+    let by_method = class.object("b").invoke("see", json!([])).await;
+    by_method.problem(Code::UniqueViolation);
+    assert_eq!(find(&class, &["level=medium"], "", 1).await, ["a"]);
+}
+
+async fn list_fails_no_query_for_other_objects(server: Server) {
+    let class = Class::deploy(&server, "Post", guests::kv(), &index("tag", &["tag"])).await;
+    put(&class, "untagged", json!({ "title": "a" })).await;
+    put(&class, "list", json!({ "tag": ["x"] })).await;
+    assert_eq!(find(&class, &["tag=x"], "", 1).await, [""; 0]);
+    put(&class, "single", json!({ "tag": "x" })).await;
+    assert_eq!(find(&class, &["tag=x"], "", 1).await, ["single"]);
 }
 
 async fn live_query_follows_defaults_and_declared_orders(server: Server) {

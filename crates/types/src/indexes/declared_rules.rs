@@ -74,8 +74,11 @@ impl DeclaredState {
             levels.push(record.and_then(|it| self.member_default(it, step, levels[depth])));
         }
         // The default of a computed field is only a sample, whose literal members are constant.
+        // That does not hold for the sample in a component of cluster version 32.
         if self.0.is_computed(field.key()) {
             levels[0] = None;
+        } else if levels[0].is_some() && !self.0.has_default(field.key()) {
+            return Vec::new();
         }
 
         // From the innermost level on, because a default can lack a member in its turn.

@@ -7,7 +7,7 @@ use crate::indexes::{ObjectQuery, parse_condition};
 use crate::scalar::Scalar;
 
 const SCHEMA: &str = r##"{
-    "computed": ["serial", "meta"],
+    "computedFields": ["serial", "meta"],
     "$defs": {
         "Level": {"order": ["low", "high"], "oneOf": [{"const": "high"}, {"const": "low"}]},
         "Address": {"type": "object", "required": ["city"], "properties": {
@@ -106,12 +106,22 @@ fn missing_field_or_member_has_the_value_that_methods_see() {
 }
 
 #[test]
+fn component_of_version_32_does_not_promise_to_store_computed_fields() {
+    let schema = SCHEMA.replace("computedFields", "computed");
+    let class = deployed(&schema, "meta#/city", ClusterVersion::NEWEST);
+    assert_eq!(field(&class).rule, Some(&FieldRule::default()));
+    assert!(class.computed_fields().is_empty());
+}
+
+#[test]
 fn long_and_binary_values_are_not_missing() {
     let class = class("serial");
     let long = json!("x".repeat(100_000)).to_string();
     let value = field(&class).value(Some(long.as_bytes()));
     assert!(matches!(value, Scalar::Text(text) if text.len() == 100_000));
     assert_eq!(field(&class).value(Some(b"\xff")), Scalar::Record);
+    let half = field(&class).value(Some(br#""cut \ud83c""#));
+    assert!(matches!(half, Scalar::Text(text) if text.starts_with("cut \u{fffd}")));
 }
 
 #[test]

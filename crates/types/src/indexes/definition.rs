@@ -9,7 +9,7 @@ use crate::limits::{
     CLASS_INDEXES_MAX, FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, INDEX_MEMBERS_MAX,
     INDEXED_VALUE_BYTES_MAX,
 };
-use crate::scalar::{Scalar, first_missing_member};
+use crate::scalar::{Scalar, first_missing_member, lossy_text_at};
 use crate::version::{ClusterVersion, Feature};
 
 /// Characters that end a field in a condition or an order, so that no index can have them.
@@ -95,6 +95,12 @@ impl<'a> IndexField<'a> {
             return value;
         }
         match std::str::from_utf8(content) {
+            Ok(json)
+                if json.contains("\\u")
+                    && let Some(text) = lossy_text_at(json, pointer) =>
+            {
+                Scalar::Text(text.into())
+            }
             Ok(json) if rule.defaults.len() > 1 => {
                 first_missing_member(json, pointer).map_or(Scalar::Null, default)
             }

@@ -44,9 +44,14 @@ impl ParsedSchema {
         let document = state.map(StateShape::document).unwrap_or_default();
         let mut defaults = defaults(text);
         // The `default` of a computed field is only a sample, for the checks of a deployment.
-        let computed = document["computed"].as_array().into_iter().flatten();
-        let computed = Vec::from_iter(computed.filter_map(Value::as_str).map(str::to_owned));
-        for key in &computed {
+        // Components of cluster version 32 list such fields under `computed`, but their upgrade
+        // need not store them.
+        let keys = |keyword: &str| {
+            let keys = document[keyword].as_array().into_iter().flatten();
+            Vec::from_iter(keys.filter_map(Value::as_str).map(str::to_owned))
+        };
+        let computed = keys("computedFields");
+        for key in computed.iter().chain(&keys("computed")) {
             defaults.remove(key);
         }
         let parsed = Arc::new(Self {
@@ -61,6 +66,11 @@ impl ParsedSchema {
         }
         cache.insert(text.to_owned(), parsed.clone());
         parsed
+    }
+
+    /// Whether the `default` of a field is its exact initial value.
+    pub(super) fn has_default(&self, key: &str) -> bool {
+        self.defaults.contains_key(key)
     }
 
     pub(super) fn is_computed(&self, key: &str) -> bool {
@@ -91,7 +101,7 @@ fn defaults(schema: &str) -> BTreeMap<String, Bytes> {
 /// The initial value is the JSON text of the property's `default` in the state schema. The SDKs
 /// store all values as JSON, bytes included, so a stored field would have the same form. A field
 /// that only the canary declares gets the canary's default. A field stays absent if it has no
-/// default, or if the schema lists it in `computed`.
+/// default, or if its initial value is computed.
 pub fn add_initial_values(class: &Class, keys: &[String], items: &mut [QueryMatch]) {
     if items.iter().all(|item| item.fields.len() == keys.len()) {
         return;

@@ -21,10 +21,10 @@ const SMALL_CONTENT_BYTES: usize = 64;
 /// What the value of one field takes in an index.
 #[derive(Clone, Copy)]
 struct ValueSize {
-    /// The bytes of its longest string or number.
+    /// The bytes of its longest string or number; those of the whole field if it has words.
     longest: usize,
-    /// The rows for its elements or search terms; `usize::MAX` for a text with too many terms.
-    rows: usize,
+    /// The rows for its elements or search terms. `None` for a text that is too long to search.
+    rows: Option<usize>,
     /// Its bytes in each row of another field.
     key_bytes: usize,
 }
@@ -33,11 +33,12 @@ impl ValueSize {
     fn of<'c>(field: IndexField<'c>, content: Option<&'c [u8]>) -> Self {
         let value = field.value(content);
         if field.is_words {
-            let is_short = content.map_or(0, <[u8]>::len) <= INDEXED_VALUE_BYTES_MAX;
+            let longest = content.map_or(0, <[u8]>::len);
+            let is_short = longest <= INDEXED_VALUE_BYTES_MAX;
             let terms = is_short.then(|| search_terms::indexed(&value)).flatten();
             return Self {
-                longest: 0,
-                rows: terms.map_or(usize::MAX, |terms| terms.len()),
+                longest,
+                rows: terms.map(|terms| terms.len()),
                 key_bytes: 1,
             };
         }
@@ -45,7 +46,7 @@ impl ValueSize {
         let mut key = Vec::new();
         push_value(&mut key, field, &value);
         let elements = value.elements();
-        let rows = elements.len();
+        let rows = Some(elements.len());
         let lengths = elements.chain([value]).map(|value| match value {
             Scalar::Text(text) => text.len(),
             Scalar::Number(number) => number.len(),
@@ -58,18 +59,18 @@ impl ValueSize {
         }
     }
 
-    /// How the value exceeds a limit, and what to do about that. A value that was `before` the
-    /// index may stay, and may shrink.
+    /// How the value exceeds a limit, and what to do about that. `before` is the size of the
+    /// stored value, which can be older than the index, and may then stay or shrink.
     fn excess(self, field: IndexField<'_>, before: Self) -> Option<(String, &'static str)> {
-        if self.longest > INDEX_VALUE_BYTES_MAX.max(before.longest) {
+        if field.is_words {
+            let is_no_larger = before.rows.is_none() && self.longest <= before.longest;
+            (self.rows.is_none() && !is_no_larger).then(|| long_text(search_terms::TERMS_MAX))
+        } else if self.longest > INDEX_VALUE_BYTES_MAX.max(before.longest) {
             let limit = format!("an indexed string may have {INDEX_VALUE_BYTES_MAX} bytes");
             let hint = "index a shorter copy of the value in another field, or list the field in \
                         `words` to search it";
             Some((limit, hint))
-        } else if field.is_words {
-            let is_excess = self.rows == usize::MAX && before.rows != usize::MAX;
-            is_excess.then(|| long_text(search_terms::TERMS_MAX))
-        } else if self.rows > INDEX_LIST_ELEMENTS_MAX.max(before.rows) {
+        } else if self.rows > before.rows.max(Some(INDEX_LIST_ELEMENTS_MAX)) {
             let limit = format!("an indexed list may have {INDEX_LIST_ELEMENTS_MAX} elements");
             Some((limit, "make each element an object of its own"))
         } else {
@@ -81,8 +82,9 @@ impl ValueSize {
 /// The bytes that the rows of elements and search terms take for the values of the other fields.
 fn repeated_bytes(sizes: &[ValueSize]) -> usize {
     let key_bytes: usize = sizes.iter().map(|size| size.key_bytes).sum();
-    let with_rows = sizes.iter().filter(|size| size.rows != usize::MAX);
-    let repeated = with_rows.map(|size| size.rows * (key_bytes - size.key_bytes));
+    let repeated = sizes
+        .iter()
+        .filter_map(|size| Some(size.rows? * (key_bytes - size.key_bytes)));
     repeated.max().unwrap_or(0)
 }
 

@@ -56,7 +56,7 @@ pub struct QueryObjects {
     /// The query lists all keys of a unique index. `Feature::UniqueIndexes`.
     #[prost(bool, tag = "22")]
     pub lists_keys: bool,
-    /// Those of `fields` whose initial value is computed. An object that lacks such a field is
+    /// The keys in `fields` whose initial value is computed. An object that lacks such a field is
     /// upgraded before it is returned. `Feature::IndexRules`.
     #[prost(string, repeated, tag = "23")]
     pub computed_fields: Vec<String>,

@@ -116,7 +116,7 @@ impl LockIndex {
         following.take(limit).map(|(id, _)| id.clone()).collect()
     }
 
-    /// The locks that may belong to transactions, each after the id of the lock.
+    /// The id and the object of each lock that may belong to a transaction.
     pub(crate) fn of_transactions(&self) -> Vec<(u64, LockId)> {
         let locks = self.published.read();
         let found = locks.transactions.iter();

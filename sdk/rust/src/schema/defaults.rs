@@ -182,6 +182,9 @@ mod tests {
             crate::Json::from_iter(defaults),
             json!({ "name": "new", "note": null, "pair": { "a": "b" } })
         );
-        assert_eq!(schema["computed"], json!(["is_in_trial", "day", "huge"]));
+        assert_eq!(
+            schema["computedFields"],
+            json!(["is_in_trial", "day", "huge"])
+        );
     }
 }

@@ -139,7 +139,7 @@ pub fn state_schema<S: State>() -> Json {
     json!({
         "type": "object",
         "properties": properties,
-        "computed": computed,
+        "computedFields": computed,
         // Serde does not take a missing member from the initial value of its field.
         "fillsMembers": false,
         "$defs": definitions,

@@ -8,7 +8,7 @@ wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:initial-val
 
 const SCHEMA: &str = r#"{
     "type": "object",
-    "computed": ["serial", "label"],
+    "computedFields": ["serial", "label"],
     "properties": {
         "title": {"type": "string", "default": ""},
         "seen": {"type": "boolean", "default": false},
@@ -32,9 +32,12 @@ impl Guest for InitialValues {
         ids.map(str::to_owned).collect()
     }
 
-    fn write_and_find(class: String, request: String) -> Vec<String> {
-        fields::set_text("seen", "true");
+    fn find_in_turn(class: String, request: String) -> Vec<String> {
         Self::ids(class, request)
+    }
+
+    fn see() {
+        fields::set_text("seen", "true");
     }
 }
 

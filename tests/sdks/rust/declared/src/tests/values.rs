@@ -48,7 +48,7 @@ fn value_that_would_come_back_as_another_variant_fails_the_method() {
 #[test]
 fn schema_declares_only_constant_defaults() {
     let schema = oprc::__private::state_schema::<Invoice>();
-    assert_eq!(schema["computed"], json!(["is_late", "number"]));
+    assert_eq!(schema["computedFields"], json!(["is_late", "number"]));
     let terms = json!({ "days": 14, "is_delayed": false });
     assert_eq!(schema["properties"]["terms"]["default"], terms);
     let members = &schema["$defs"]["Terms"]["properties"];

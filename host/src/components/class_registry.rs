@@ -76,6 +76,16 @@ impl ClassDefinition {
     }
 }
 
+/// The [computed fields](Class::computed_fields) of a version. Only the catalog has the state
+/// schema, so a version that serves no new calls has none.
+fn computed_fields(catalog: &CatalogView, class: &Class) -> Vec<String> {
+    let stable = catalog.class(&class.name);
+    let canary = stable.and_then(|stable| stable.canary.as_deref());
+    let mut versions = stable.into_iter().chain(canary.map(|canary| &canary.class));
+    let deployed = versions.find(|it| (it.id, it.version) == (class.id, class.version));
+    deployed.map(Class::computed_fields).unwrap_or_default()
+}
+
 /// The loaded classes of this host: for each called class its newest revision, and its canary if
 /// that was called. Loading a class drops those that are no longer in the catalog.
 pub(crate) struct ClassRegistry {
@@ -375,7 +385,7 @@ impl ClassRegistry {
         let definition = Arc::new(ClassDefinition {
             name: name.clone(),
             class: class.without_methods(),
-            computed_fields: class.computed_fields(),
+            computed_fields: computed_fields(&self.odgm.catalog().view(), class),
             team: class.settings.team(),
             digest: Digest::from_bytes(&class.digest)?,
             egress,

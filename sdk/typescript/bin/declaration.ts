@@ -131,7 +131,7 @@ export function readDeclaration(
   }
 
   const classes = Object.fromEntries(declared);
-  const callees = reader.callees((name) => Object.hasOwn(classes, name));
+  const callees = reader.callees(classes);
   const stepTypes = reader.stepTypes();
   cacheCompiledCode();
   return {
@@ -320,20 +320,21 @@ class Reader {
   }
 
   /**
-   * Finds calls such as `remote<Stock>("Stock", id)`, for the classes that are not `isOwn`, and
-   * those of `external`.
+   * Finds calls such as `remote<Stock>("Stock", id)`, for other classes than the project's own
+   * `classes`, and those of `external`.
    */
-  callees(isOwn: (name: string) => boolean): Declared["callees"] {
+  callees(classes: Declared["classes"]): Declared["callees"] {
     const callees: Declared["callees"] = Object.create(null);
     for (const { args, typeArgument } of this.#calls.filter(({ name }) => CALLING.includes(name))) {
       if (!typeArgument || args.length === 0) continue;
       const nameType = this.#checker.getTypeAtLocation(args[0]);
       const name = nameType.isStringLiteral() ? nameType.value : ANY_CLASS;
-      if (!isOwn(name)) {
-        this.#addCallee(
-          (callees[name] ??= Object.create(null)),
-          this.#checker.getTypeFromTypeNode(typeArgument),
-        );
+      const type = this.#checker.getTypeFromTypeNode(typeArgument);
+      for (const [own, declared] of Object.entries(classes)) {
+        if (name === own || name === ANY_CLASS) this.#checkOrder(type, own, declared);
+      }
+      if (!Object.hasOwn(classes, name)) {
+        this.#addCallee((callees[name] ??= Object.create(null)), type);
       }
     }
 
@@ -478,6 +479,28 @@ class Reader {
 
   #firstSignature(member: TS.Symbol): TS.Signature {
     return this.#checker.getTypeOfSymbol(member).getCallSignatures()[0];
+  }
+
+  /**
+   * A call of the project's own class takes the names of its arguments from that class. So another
+   * declaration of a method must not list the same names in another order.
+   */
+  #checkOrder(type: TS.Type, className: string, { methods }: DeclaredClass): void {
+    for (const member of this.#visibleMethods(type)) {
+      if (!Object.hasOwn(methods, member.name)) continue;
+      const names = methods[member.name].types.params.map(({ name }) => name);
+      const signature = this.#firstSignature(member);
+      const given = signature.parameters.slice(takesFlow(this.#checker, signature) ? 1 : 0);
+      const isOverloaded = this.#checker.getTypeOfSymbol(member).getCallSignatures().length > 1;
+      const isMoved = ({ name }: TS.Symbol, index: number) =>
+        ![-1, index].includes(names.findIndex((own) => letters(own) === letters(name)));
+      if (!isOverloaded && given.some(isMoved)) {
+        const typeName = this.#checker.typeToString(type);
+        throw new Error(
+          `${typeName} lists the parameters of ${member.name} in another order than the class ${className} of this project; write ${member.name}(${names.join(", ")})`,
+        );
+      }
+    }
   }
 
   #addCallee(known: Record<string, CalleeTypes>, type: TS.Type): void {

@@ -51,7 +51,11 @@ test("all initial values are computed if the construction needs an object", () =
     owner = assert.fail("there is no object");
   }
   const properties = { owner: TEXT, status: TEXT, note: OPTIONAL };
-  const { computedFields: computed } = described(Owned, { properties, computed: ["owner"], unset: ["note"] });
+  const { computedFields: computed } = described(Owned, {
+    properties,
+    computed: ["owner"],
+    unset: ["note"],
+  });
   assert.deepEqual(computed, ["owner", "status"]);
 });
 

@@ -205,6 +205,16 @@ test.each([
   expect(state).toMatchObject({ computed, constantMembers });
 });
 
+test.each(['"Probe"', "name"])(
+  "a type for a call of %s keeps the order of an own method",
+  (name) => {
+    const source = (params) => `book(price: number, count: number) {}
+    run(name: string) { call<{ book(${params}): void }>(${name}, "a"); }`;
+    expect(() => read(source("count: number, price: number"))).toThrow("write book(price, count)");
+    expect(() => read(source("price: number, count: number"))).not.toThrow();
+  },
+);
+
 const published = (members, types) => {
   const { methods } = read(members, { types }).classes.Probe;
   return Object.entries(methods).map(([name, method]) => publishedSchema(name, method.types));

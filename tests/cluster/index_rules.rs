@@ -271,8 +271,8 @@ impl Bills {
 
     /// The number of open bills in an index with or without rules.
     fn open(&self, has_rules: bool) -> usize {
-        let is_open = |stage: &&Option<&str>| stage.map_or(has_rules, |stage| stage == "open");
-        self.size / STAGES.len() * STAGES.iter().filter(is_open).count()
+        let are_open = STAGES.map(|stage| stage.map_or(has_rules, |stage| stage == "open"));
+        self.size / STAGES.len() * are_open.iter().filter(|is_open| **is_open).count()
     }
 
     async fn query(&self, route: &str, condition: &str) -> Value {

@@ -341,8 +341,8 @@ fn step_with_arguments_by_position_is_replayed_with_the_same_values_by_name() {
     }
 
     let other_names = task(r#"{"c":1,"d":2}"#);
-    let begun = charged().replay().begin_wait(&key("charge"), other_names);
-    assert_eq!(begun.unwrap_err().kind(), Code::NondeterministicReplay);
+    let renamed = charged().replay().begin_wait(&key("charge"), other_names);
+    assert_eq!(renamed.unwrap_err().kind(), Code::NondeterministicReplay);
 }
 
 #[test]

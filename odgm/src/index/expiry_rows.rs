@@ -4,8 +4,8 @@
 //! timer has deleted the field. In between, a query finds the object through these rows, and
 //! computes its current rows. Only an index with rules has these rows.
 //!
-//! A row has the section, the position of the field in the index, and the time in milliseconds since
-//! the Unix epoch, as 8 bytes in big-endian order.
+//! A row has the section, the position of the field in the index, and the time in milliseconds
+//! since the Unix epoch, as 8 bytes in big-endian order.
 
 use std::collections::BTreeSet;
 
@@ -64,9 +64,9 @@ pub(super) fn changes_times(writes: &[FieldWrite]) -> bool {
     writes.iter().any(|it| it.key.starts_with(TIME_PREFIX))
 }
 
-/// The old and the new row of each field of `index` whose time `writes` change. `state` and `before`
-/// are from before the writes. Without `keeps_fields`, the object loses the times that are not
-/// written.
+/// The old and the new row of each field of `index` whose time `writes` change. `state` and
+/// `before` are from before the writes. Without `keeps_fields`, the object loses the times that are
+/// not written.
 pub(super) fn expiry_moves(
     state: &impl CommittedState,
     (class, object, before): (ClassId, &str, Option<Head>),

@@ -413,7 +413,7 @@ impl QueriedPartition {
             .iter()
             .filter(|(bit, _)| index.list_bits & bit != 0);
         let undecided = undecided_objects(undecided.map(|(_, range)| stored(range)))?;
-        let mut replaced = BTreeSet::from_iter(self.own.keys().cloned());
+        let mut replaced = self.own.keys().cloned().collect::<BTreeSet<_>>();
         let has_expiry_rows = index.list_bits & EXPIRY_BIT != 0;
         if has_expiry_rows {
             let expired = expired_objects(state, &prefix, query, self.now_ms)?;
@@ -448,7 +448,7 @@ impl QueriedPartition {
     }
 
     /// Computes the rows that a query finds among the objects of its [`undecided_rows`], and among
-    /// the objects whose stored rows are `replaced`: those with uncommitted writes or expired fields.
+    /// the objects whose stored rows are `replaced`, because of an uncommitted write or an expiry.
     fn rows_outside_index(
         &self,
         class: ClassId,

@@ -52,7 +52,6 @@ impl<'a> ObjectWrite<'a> {
 
     /// The value that it gives a field, which is `Some(None)` for a deletion. `None` if it does not
     /// name the field.
-    #[expect(clippy::option_option, reason = "a write can be a deletion")]
     pub fn value(self, key: &str) -> Option<Option<&'a [u8]>> {
         match self.writes.iter().rfind(|write| write.key == key) {
             _ if self.change == Change::Delete => Some(None),

@@ -21,7 +21,7 @@ fn with_rules(fields: &[(&str, &str)]) -> Index {
     };
     Index {
         rules: fields.iter().map(rule).collect(),
-        ..index("i", &Vec::from_iter(fields.iter().map(|field| field.0)))
+        ..index("i", &fields.iter().map(|field| field.0).collect::<Vec<_>>())
     }
 }
 
@@ -133,7 +133,7 @@ proptest! {
             [("n=1", &[1]), ("n=2", &[2]), ("n>=0", &[0, 1, 2]), ("n!=1", &[0, 2]), ("n=null", &[])];
         for (condition, values) in conditions {
             let with_value = |value| objects.iter().filter(move |(_, (_, seen))| seen == value);
-            let expected = Vec::from_iter(values.iter().flat_map(with_value).map(|(id, _)| *id));
+            let expected: Vec<_> = values.iter().flat_map(with_value).map(|(id, _)| *id).collect();
             prop_assert_eq!(found(&state, &index, condition).unwrap(), expected, "{}", condition);
         }
 
@@ -172,7 +172,7 @@ fn long_list_has_a_row_for_each_element() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
     let index = with_rules(&[("fans", "[]")]);
-    let fans = format!("{:?}", Vec::from_iter(0..20_000));
+    let fans = format!("{:?}", (0..20_000).collect::<Vec<_>>());
     create(&state, 1, "a", &[("fans", &fans)]);
     define_and_build(&state, 2, &index);
 

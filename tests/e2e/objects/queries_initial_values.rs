@@ -120,7 +120,7 @@ async fn expired_field_has_its_default(server: Server) {
 async fn long_values_are_exact_or_refused(server: Server) {
     let class = Class::deploy(&server, "Post", guests::kv(), "").await;
     let text = |bytes: usize, end: &str| "x".repeat(bytes - 1) + end;
-    let fans = |count: usize| Vec::from_iter(0..count);
+    let fans = |count: usize| (0..count).collect::<Vec<_>>();
     let old = json!({ "text": text(70_000, "b"), "fans": fans(INDEX_LIST_ELEMENTS_MAX + 5) });
     put(&class, "a", old).await;
     put(&class, "b", json!({ "text": text(70_000, "a") })).await;

@@ -196,8 +196,11 @@ impl DeclaredState {
             Some(cases) if !cases.iter().any(is_case) => {
                 let shown = cases.iter().take(SHOWN_FIELDS_MAX);
                 let shown: Vec<_> = shown.map(ToString::to_string).collect();
-                let case = condition.value.trim_matches('"');
-                Err(invalid(format!("{field} has no case {case:?}"))
+                let case = match &value {
+                    Scalar::Text(text) => format!("{text:?}"),
+                    _ => condition.value.clone(),
+                };
+                Err(invalid(format!("{field} has no case {case}"))
                     .hint(format!("use one of {}", shown.join(", "))))
             }
             _ => Ok(()),

@@ -151,8 +151,8 @@ impl Class {
         let indexes = self.settings.indexes.iter();
         let fields = indexes.flat_map(Index::parsed_fields);
         let mut rules = fields.filter(|it| it.path == path).filter_map(|it| it.rule);
-        let indexed = rules.next().cloned();
-        indexed.unwrap_or_else(|| self.scan_rule(IndexField::ascending(path)))
+        let rule = rules.next().cloned();
+        rule.unwrap_or_else(|| self.scan_rule(IndexField::ascending(path)))
     }
 
     /// The rule of a field in a scan. A field that only the canary declares has the canary's rule.

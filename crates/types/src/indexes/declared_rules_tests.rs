@@ -26,8 +26,8 @@ const SCHEMA: &str = r##"{
         "day": {"type": "string", "order": "time"},
         "key": {"type": "string", "order": "none"}}}"##;
 
-fn state(schema: &str) -> Option<StateShape> {
-    Some(StateShape::new(1, schema.to_owned()).unwrap())
+fn state(schema: &str) -> StateShape {
+    StateShape::new(1, schema.to_owned()).unwrap()
 }
 
 /// A class with an index of one field, as a deployment at this cluster version leaves it.
@@ -37,7 +37,7 @@ fn deployed(schema: &str, path: &str, version: ClusterVersion) -> Class {
         fields: vec![path.into()],
         ..Index::default()
     }];
-    let state = state(schema);
+    let state = Some(state(schema));
     fit_indexes_to_state(&mut indexes, state.as_ref(), version).unwrap();
     let settings = ClassSettings {
         indexes,
@@ -179,8 +179,8 @@ fn index_without_rules_refuses_what_it_cannot_compare() {
 #[test]
 fn canary_must_keep_the_rules_of_indexed_fields() {
     let other = state(&SCHEMA.replace("\"default\": false", "\"default\": true"));
-    assert!(class("price").check_canary_rules(other.as_ref()).is_ok());
-    let refusal = class("archived").check_canary_rules(other.as_ref());
+    assert!(class("price").check_canary_rules(Some(&other)).is_ok());
+    let refusal = class("archived").check_canary_rules(Some(&other));
     assert!(refusal.unwrap_err().detail.contains("order for archived"));
 }
 

@@ -46,9 +46,9 @@ impl ParsedSchema {
         // The `default` of a computed field is only a sample, for the checks of a deployment.
         // Components of cluster version 32 list such fields under `computed`, but their upgrade
         // need not store them.
-        let keys = |keyword: &str| {
+        let keys = |keyword: &str| -> Vec<String> {
             let keys = document[keyword].as_array().into_iter().flatten();
-            Vec::from_iter(keys.filter_map(Value::as_str).map(str::to_owned))
+            keys.filter_map(Value::as_str).map(str::to_owned).collect()
         };
         let computed = keys("computedFields");
         for key in computed.iter().chain(&keys("computed")) {

@@ -179,7 +179,7 @@ impl Requirement {
             let is_inner = tokens[next].kind == Kind::Word && tokens[next].gap.is_empty();
             let word = &mut tokens[next - 1].text;
             if is_inner && !word.ends_with("++") {
-                word.truncate(word.trim_end_matches(SIGNS).len());
+                word.drain(word.trim_end_matches(SIGNS).len()..);
             }
         }
         tokens.retain(|token| !token.text.is_empty());

@@ -66,7 +66,10 @@ impl ValueSize {
             let is_no_larger = before.rows.is_none() && self.longest <= before.longest;
             (self.rows.is_none() && !is_no_larger).then(|| long_text(search_terms::TERMS_MAX))
         } else if self.longest > INDEX_VALUE_BYTES_MAX.max(before.longest) {
-            let limit = format!("an indexed string may have {INDEX_VALUE_BYTES_MAX} bytes");
+            let limit = format!(
+                "it has {} bytes, and an indexed string may have {INDEX_VALUE_BYTES_MAX} bytes",
+                self.longest
+            );
             let hint = "index a shorter copy of the value in another field, or list the field in \
                         `words` to search it";
             Some((limit, hint))

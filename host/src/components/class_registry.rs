@@ -70,6 +70,16 @@ pub(crate) struct ClassDefinition {
 }
 
 impl ClassDefinition {
+    /// The computed fields that an object needs before a method: none unless an upgrade
+    /// `can_compute` them.
+    pub(crate) fn computed_fields_if(&self, can_compute: bool) -> &[String] {
+        if can_compute {
+            &self.computed_fields
+        } else {
+            &[]
+        }
+    }
+
     /// Returns whether the manifest lists `method` as read-only.
     pub(crate) fn is_readonly(&self, method: &MethodName) -> bool {
         self.class.settings.is_readonly(method.as_str())

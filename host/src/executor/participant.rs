@@ -283,6 +283,7 @@ async fn lock(
     let mut queued = request.queued_call();
     queued.role = TransactionRole::Participant;
     let mut ticket = turns.mailboxes.ticket(location.class, object, queued)?;
+    let mut can_compute = true;
     loop {
         let speculative = turns
             .wait_for_object(request, &mut ticket, &location)
@@ -305,8 +306,9 @@ async fn lock(
             continue;
         }
 
-        if snapshot.needs_upgrade(&class.class, &class.computed_fields)? {
-            pin_in_place(|| turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
+        if snapshot.needs_upgrade(&class.class, class.computed_fields_if(can_compute))? {
+            can_compute =
+                pin_in_place(|| turns.upgrade(&class, snapshot, &mut ticket, request)).await?;
             continue;
         }
 

@@ -52,8 +52,8 @@ use crate::mailbox::wait_die::name_busy_object;
 use crate::mailbox::{MailboxTicket, Mailboxes};
 use crate::metrics::{CallSource, Metrics};
 use crate::problems::{
-    after_external_effects, already_settled, check_deadline, keeps_changing, purged, still_locked,
-    too_many_transactions,
+    after_external_effects, already_settled, check_deadline, is_unfinished, keeps_changing, purged,
+    still_locked, too_many_transactions,
 };
 use crate::turn::idempotency::{DuplicateCheck, TurnOutcome, check_duplicate};
 use crate::turn::object_location::{ObjectLocation, ObjectLocator, check_class};
@@ -249,6 +249,7 @@ impl TurnExecutor {
         let mut attempts = 0;
         let mut yields = 0;
         let mut contention = Contention::default();
+        let mut can_compute = true;
         while attempts - yields < ATTEMPTS_MAX {
             attempts += 1;
 
@@ -282,9 +283,9 @@ impl TurnExecutor {
             Span::current().set(|| [partition(snapshot.location.partition.id())]);
 
             if let ResolvedBody::Method(class, _) = &body
-                && snapshot.needs_upgrade(&class.class, &class.computed_fields)?
+                && snapshot.needs_upgrade(&class.class, class.computed_fields_if(can_compute))?
             {
-                Box::pin(self.upgrade(class, snapshot, ticket, request)).await?;
+                can_compute = Box::pin(self.upgrade(class, snapshot, ticket, request)).await?;
                 continue;
             }
 
@@ -459,23 +460,32 @@ impl TurnExecutor {
         }
     }
 
-    /// Makes one attempt to upgrade an object: see [`upgrade_state`].
+    /// Makes one attempt to upgrade an object: see [`upgrade_state`]. Returns `false` if the object
+    /// only lacks computed fields, and the upgrade fails. The method then runs without those
+    /// fields, because an unreadable field must fail only the methods that use it.
     pub(super) async fn upgrade(
         &self,
         class: &LoadedClass,
         snapshot: Box<TurnSnapshot>,
         ticket: &mut MailboxTicket,
         request: &TurnRequest<'_>,
-    ) -> Result<(), Problem> {
+    ) -> Result<bool, Problem> {
         let deadline = request.deadline;
         let client = request.client().cloned();
         let location = snapshot.location.clone();
         let term = snapshot.term;
+        let is_optional = !snapshot.is_outdated(&class.class)?;
         let tasks = &self.durable.tasks;
-        match upgrade_state(&self.guests, tasks, class.clone(), snapshot, ticket, client).await? {
-            Some(rejection) => self.wait_after(rejection, &location, term, deadline).await,
-            None => Ok(()),
+        let upgraded = upgrade_state(&self.guests, tasks, class.clone(), snapshot, ticket, client);
+        let rejection = match upgraded.await {
+            Err(problem) if is_optional && !is_unfinished(&problem) => return Ok(false),
+            upgraded => upgraded?,
+        };
+        if let Some(rejection) = rejection {
+            self.wait_after(rejection, &location, term, deadline)
+                .await?;
         }
+        Ok(true)
     }
 
     /// Runs a body once. Nothing of it is committed yet.

@@ -216,7 +216,8 @@ async fn numbers_keep_their_precision(server: Server) {
         "1.7976931348623157e308",
         "123456789.12345678",
         "1e23",
-        "9007199254740993",
+        "9007199254740992",
+        "9007199254740993.0",
     ] {
         let reply = class
             .function("echo-f64")
@@ -228,6 +229,9 @@ async fn numbers_keep_their_precision(server: Server) {
         let back: f64 = std::str::from_utf8(&reply.body).unwrap().parse().unwrap();
         assert_eq!(sent.to_bits(), back.to_bits(), "{text}: {reply:?}");
     }
+    let rounded = class.function("echo-f64").json_text("[9007199254740993]");
+    rounded.send().await.problem(Code::Invalid);
+
     for text in ["0.1", "3.4028235e38", "1e-45", "16777217"] {
         let reply = class
             .function("echo-f32")

@@ -170,7 +170,7 @@ fn lenient_check_accepts_what_a_method_can_store() {
         (&json!({ "type": "array", "minItems": 1 }), "[]"),
         (
             &json!({ "type": "string", "format": "date-time" }),
-            r#""+275760-09-13T00:00:00.000Z""#,
+            r#""2016-12-31T23:59:60Z""#,
         ),
     ] {
         let types = types(&json!({ "f": schema }));

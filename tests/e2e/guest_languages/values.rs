@@ -498,5 +498,8 @@ async fn method_is_spelled_as_in_its_source(class: &Class, language: Language) {
     let logs = class
         .http
         .get(format!("{}/logs?object=spelling", class.path()));
-    assert_eq!(logs.send().await.json()["items"][0]["method"], name);
+    // The object lacks a computed field, so the failure of its upgrade can come first.
+    let logs = logs.send().await.json();
+    let last = logs["items"].as_array().unwrap().last().unwrap();
+    assert_eq!(last["method"], name, "{logs}");
 }

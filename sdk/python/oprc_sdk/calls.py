@@ -24,6 +24,9 @@ T = TypeVar("T")
 
 # Stands for an argument that a call leaves out.
 _ABSENT = object()
+# The characters of an id that an error shows. The host recognises an uncaught error of a call by
+# the detail at the end of its message, so an overlong id must not get the message truncated.
+_SHOWN_ID_MAX = 256
 
 
 def remote(cls: type[T], id: str, *, as_caller: bool = False) -> T:
@@ -46,7 +49,8 @@ def remote(cls: type[T], id: str, *, as_caller: bool = False) -> T:
 
     # A step of a workflow has no client, so it cannot address such an object.
     target = None if as_caller else object_ref
-    return cast(T, _waiting(cls, f"{cls.__name__}/{id}", invoke, target))
+    shown_id = f"{id[:_SHOWN_ID_MAX]}..." if len(id) > _SHOWN_ID_MAX else id
+    return cast(T, _waiting(cls, f"{cls.__name__}/{shown_id}", invoke, target))
 
 
 def functions(cls: type[T]) -> T:

@@ -26,8 +26,9 @@ class CallError(Exception):
     A called method has stored nothing, unless it is a workflow.
 
     `code` is `function-error` if the method returned an error, which is then in `payload`.
-    Otherwise it is a code such as `not-found` or `denied`. A step of a workflow has only two
-    others, `timeout` and `cancelled`: after any other failure it is retried, and then paused.
+    Otherwise it is a code such as `not-found`, `denied`, or `invalid` if no object can have the id.
+    A step of a workflow has only two others, `timeout` and `cancelled`: after any other failure it
+    is retried, and then paused.
 
     A method that does not catch a `function-error` fails with the same error. Any other code
     becomes a `trap`.

@@ -37,6 +37,12 @@ export type TaskOptions = {
 type TaskMethod = (...args: never) => unknown;
 type Invoke = (method: string, payload: Uint8Array) => Uint8Array;
 
+/**
+ * The characters of an id that an error shows. The host recognises an uncaught error of a call by
+ * the detail at the end of its message, so an overlong id must not get the message truncated.
+ */
+const SHOWN_ID_MAX = 256;
+
 /** Empty in a unit test. */
 let project = new Declaration();
 /** The constructors of its classes, by name. */
@@ -181,7 +187,8 @@ export function remote<T>(
     asCaller
       ? host("objects").invokeAsCaller(to, method, payload)
       : host("objects").invoke(to, method, payload);
-  return methodsOf(className, (call) => result(`${className}/${id}`, call, invoke));
+  const shownId = id.length > SHOWN_ID_MAX ? `${id.slice(0, SHOWN_ID_MAX).toWellFormed()}...` : id;
+  return methodsOf(className, (call) => result(`${className}/${shownId}`, call, invoke));
 }
 
 /**

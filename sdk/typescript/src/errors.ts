@@ -24,7 +24,8 @@ export class MethodError<E = string> extends Error {
 export class CallError extends Error {
   /**
    * `function-error` if the method returned an error, otherwise a code such as `not-found`,
-   * `denied`, or `unique-violation` if its write would repeat a value in a unique index.
+   * `denied`, `invalid` if no object can have the id, or `unique-violation` if its write would
+   * repeat a value in a unique index.
    */
   declare readonly code: FailureCode;
   /** The error that the method returned. */

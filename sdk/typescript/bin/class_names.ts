@@ -16,7 +16,7 @@ export interface NamedClass {
 /** The functions of the SDK that take the name of a class, and a type with its methods. */
 export const CALLING = ["remote", "functions", "message", "call"];
 /** Those that take a type with its fields. */
-const QUERYING = ["find", "count"];
+const QUERYING = ["find", "findById", "exists", "count", "aggregate"];
 
 /**
  * Throws for a call whose name and type are those of different classes. Returns the names that are

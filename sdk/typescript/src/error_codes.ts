@@ -14,6 +14,7 @@ export type ErrorCode =
   | "invalid-component"
   | "key-expired"
   | "memory-limit"
+  | "missing-index"
   | "no-quorum"
   | "no-worker"
   | "nondeterministic-replay"

@@ -5,8 +5,8 @@ type ProvidedImports = { [Name in keyof Imports]?: Partial<Imports[Name]> };
 
 /**
  * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events,
- * tasks, signals, deletion and the expiry of fields have no effect, calls of other objects fail,
- * and the configuration is the environment of the process.
+ * tasks, signals, deletion and the expiry of fields have no effect, queries and calls of other
+ * objects fail, and the configuration is the environment of the process.
  */
 let imports: ProvidedImports = {
   config: { get: (name) => globalThis.process?.env[name] },
@@ -29,7 +29,9 @@ let imports: ProvidedImports = {
   objects: {
     invoke: unavailable,
     call: unavailable,
-    runQuery: unavailable,
+    runQuery() {
+      throw new Error("a unit test cannot run a query; test this method with oprc-sdk/testing");
+    },
   },
   tasks: { start() {}, cancel() {}, current: () => undefined },
   workflows: { signal() {}, cancel() {} },

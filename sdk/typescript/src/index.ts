@@ -24,8 +24,8 @@
  * `static upgradeState(from: number, state: StoredState)`.
  *
  * A unit test creates the class with `new` and calls its methods. Messages, timers, tasks, signals
- * and events then have no effect, and calls of other objects throw. `oprc-sdk/testing` runs tests
- * with a server.
+ * and events then have no effect, and queries and calls of other objects throw. `oprc-sdk/testing`
+ * runs tests with a server.
  *
  * @module oprc-sdk
  */
@@ -36,6 +36,7 @@
 /// <reference lib="webworker.iterable" preserve="true" />
 /// <reference lib="webworker.asynciterable" preserve="true" />
 
+export { aggregate } from "./aggregate.js";
 export { CallError, MethodError, StepError } from "./errors.js";
 export {
   cancelTask,
@@ -52,10 +53,11 @@ export { config, context, emit } from "./context.js";
 export { deleteObject } from "./deletion.js";
 export { FieldList } from "./field_list.js";
 export { FieldMap, type KeyRange } from "./field_map.js";
-export { count, find } from "./query.js";
+export { count, exists, find, findById } from "./query.js";
 export { cancelWorkflow, cancelWorkflows, signal } from "./signals.js";
 export { socket } from "./socket.js";
 
+export type { Aggregation, Group, GroupKey, Groups, NumericName, Sum } from "./aggregate.js";
 export type { Due, ReplyOptions, TaskOptions } from "./calls.js";
 export type { ErrorCode, FailureCode } from "./error_codes.js";
 export type {
@@ -72,17 +74,29 @@ export type {
 export type { Failure, Outcome, Success } from "./outcome.js";
 export type {
   Bound,
+  CheckedIncludes,
   Comparable,
   Comparison,
+  ElementOperand,
   FieldName,
   FieldPath,
+  Filter,
+  Found,
+  Included,
+  IncludedFields,
+  Includes,
+  MemberAt,
   Operand,
   OrderedName,
   Page,
   Query,
+  Referenced,
+  ReferenceName,
+  Several,
   Stored,
+  ValueAt,
   Where,
-} from "./query.js";
+} from "./query_types.js";
 export type { Connection } from "./socket.js";
 export type { StoredState } from "./state.js";
 export type { Access, Claims, MethodName, User, VisitorAccess } from "./user.js";

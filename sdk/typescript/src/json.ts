@@ -120,6 +120,10 @@ export function parse(text: string): Json {
   });
 }
 
+/** Parses JSON, and returns each number as a string with all its digits. */
+export const parseNumbersAsText = (text: string): Json =>
+  JSON.parse(text.replace(TOKEN, (token) => (token[0] === '"' ? token : `"${token}"`)));
+
 /**
  * A parsed number as a `number`, if that is the number which the text had. Otherwise the `bigint`.
  */

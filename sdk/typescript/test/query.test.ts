@@ -2,8 +2,18 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { setHost } from "../src/host.js";
-import { count, FieldList, FieldMap, find, type Page } from "../src/index.js";
-import { setModels } from "../src/query.js";
+import {
+  aggregate,
+  count,
+  exists,
+  FieldList,
+  FieldMap,
+  find,
+  findById,
+  type Page,
+  type Query,
+} from "../src/index.js";
+import { setModels } from "../src/query_request.js";
 import { StateModel } from "../src/state.js";
 
 class Board {
@@ -86,7 +96,7 @@ test("conditions reach the host as values", () => {
     '"balance":{"gt":1180591620717411303424},"owner#/name":{"eq":null}}';
   assert.deepEqual(calls, [
     ["DeployedBoard", `{${conditions},"order":["-balance","size"],"fields":[],"limit":9}`],
-    ["DeployedBoard", `{${conditions},"scan":true,"snapshot":true,"count":true}`],
+    ["DeployedBoard", `{${conditions},"order":[],"scan":true,"snapshot":true,"count":true}`],
   ]);
 });
 
@@ -155,6 +165,77 @@ test("a search and a prefix ignore half of an emoji", () => {
   assert.throws(() => find(Board, { where: { title: cut } }), /title has a lone surrogate/);
 });
 
+test("the operators reach the host, and one query serves the page and the count", () => {
+  const query = {
+    where: { title: { in: new Set(["a", null]) } },
+    ids: ["b", "\ud800"],
+    filter: { $or: [{ members: { hasAny: ["ann"] } }, { $not: { $and: [{ balance: 2n }] } }] },
+    order: { size: "desc" },
+    fields: ["size"],
+    include: { title: { class: Board, fields: ["size"] }, members: { class: "User" } },
+    offset: 40,
+    limit: 20,
+  } satisfies Query<Board>;
+  find(Board, query);
+  answer = '{"count":7,"groups":[]}';
+  count(Board, query);
+  aggregate(Board, query, { groupBy: ["title"], order: { "count()": "desc" }, limit: 3 });
+
+  const matches = {
+    where: { title: { in: ["a", null] } },
+    ids: ["b"],
+    filter: {
+      $or: [{ members: { has_any: ["ann"] } }, { $not: { $and: [{ balance: { eq: 2 } }] } }],
+    },
+    order: ["-size"],
+  };
+  const include = {
+    title: { class: "DeployedBoard", fields: ["size"] },
+    members: { class: "User", fields: [] },
+  };
+  assert.deepEqual(
+    calls.map(([, request]) => JSON.parse(request)),
+    [
+      { ...matches, fields: ["size"], include, offset: 40, limit: 20 },
+      { ...matches, count: true },
+      { ...matches, aggregate: { group_by: ["title"], order: ["-count()"], limit: 3 } },
+    ],
+  );
+});
+
+test("included objects have exact values of their declared types", () => {
+  const other = `{"id":"c","version":1,"fields":{"balance":${2n ** 70n + 1n}}}`;
+  answer = pageWith(`"included":{"title":${other},"members":[${other}],"owner#/name":null}`);
+  const board = { class: Board, fields: ["balance"] } as const;
+  const include = { title: board, members: board, "owner#/name": board };
+  const found = { id: "c", version: 1, fields: { balance: 2n ** 70n + 1n } };
+  assert.deepEqual(findById(Board, "b", { include })?.included, {
+    title: found,
+    members: [found],
+    "owner#/name": null,
+  });
+});
+
+test("the sum of a number is exact, the nearest fraction, or an error", () => {
+  const sumOf = (digits: string, exact = false) => {
+    answer = `{"groups":[{"key":{},"count":2,"sum":{"size":${digits}}}]}`;
+    return aggregate(Board, {}, { sum: ["size"], exact })[0].sum.size;
+  };
+  assert.equal(sumOf("0.3"), 0.3);
+  assert.equal(sumOf("100.30000000000000004"), 100.3);
+  assert.equal(sumOf("1000000000000000000"), 1e18);
+  for (const digits of ["9007199254740993", "9007199254740992.5", `1${"0".repeat(309)}`]) {
+    assert.throws(() => sumOf(digits), /sum\(size\) of DeployedBoard: a number would round/);
+    assert.equal(sumOf(digits, true), digits);
+  }
+});
+
+test("the sums of another project's class keep their digits", () => {
+  answer = '{"groups":[{"key":{},"count":2,"sum":{"a":9007199254740993,"b":"1.10","c":5}}]}';
+  const [{ sum }] = aggregate("Foreign", {}, { sum: ["a", "b", "c"] });
+  assert.deepEqual(sum, { a: 9007199254740993n, b: "1.10", c: 5 });
+});
+
 test("a request that the host refuses ends the call", () => {
   answer = Object.assign(new Error(), { payload: { code: "invalid", detail: "a bad cursor" } });
   assert.throws(() => find(Board), /a bad cursor/);
@@ -170,11 +251,24 @@ test("a malformed query does not reach the host", () => {
     [{ order: { title: "down" } }, /"asc" or "desc"/],
     [{ title: "a" }, /no option title/],
     [{ limit: NaN }, /pass a whole number/],
+    [{ offset: 0.5 }, /offset is 0.5/],
+    [{ ids: undefined }, /ids is undefined/],
+    [{ ids: "abc" }, /pass an array or a set/],
+    [{ ids: [7] }, /pass only strings/],
+    [{ where: { title: { in: "abc" } } }, /in of title is "abc"/],
+    [{ where: { title: { in: [undefined] } } }, /title is undefined/],
+    [{ where: { $or: [] } }, /belongs in filter/],
+    [{ filter: { $or: { title: "a" } } }, /pass an array or a set/],
+    [{ filter: { $not: undefined } }, /a filter is null/],
+    [{ include: { title: Board } }, /needs a class/],
+    [{ include: { title: { class: Board, field: ["size"] } } }, /can have fields/],
     [{ after: "abc" }, /pass `next`/],
   ] as const) {
     assert.throws(() => find(Board, query as never), message);
   }
   assert.throws(() => count(Board, { title: "a" } as never), /no option title/);
+  assert.throws(() => exists(Board, undefined as never), /ids has undefined/);
+  assert.throws(() => aggregate(Board, {}, { summ: ["size"] } as never), /not summ/);
   assert.deepEqual(calls, []);
 });
 

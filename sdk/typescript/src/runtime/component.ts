@@ -6,7 +6,7 @@ import * as config from "wasi:config/store@0.2.0-rc.1";
 import { setDeclaration } from "../calls.js";
 import { Declaration, type Declared } from "../declaration.js";
 import { phase, setHost } from "../host.js";
-import { setModels } from "../query.js";
+import { setModels } from "../query_request.js";
 import { exportOf, upgrade } from "../run.js";
 import type { ValueClasses } from "../values.js";
 import { fail } from "./failure.js";

@@ -16,12 +16,13 @@ For work that takes minutes, see `task`. For a method that waits for days, see `
 webhooks and pages, see `http.serve`. For code that runs in a worker, see `external`.
 
 A unit test creates the class and calls its methods. Messages, timers, events and signals then have
-no effect, and tasks do not start. Calls of other objects and HTTP requests raise an exception. The
-module `oprc_sdk.testing` runs tests with a server.
+no effect, and tasks do not start. Queries, calls of other objects and HTTP requests raise an
+exception. The module `oprc_sdk.testing` runs tests with a server.
 """
 
 from . import http, socket
 from .access import Access, VisitorAccess, public
+from .aggregates import Column, Group, aggregate
 from .calls import cancel_timer, delete_object, expire, functions, message, remote, timer
 from .classes import atomic, raises, readonly
 from .context import Context, User, config, context, emit
@@ -30,7 +31,10 @@ from .external_calls import external
 from .field_list import FieldList
 from .field_map import FieldMap
 from .outcomes import Outcome, Workflow
-from .query import FoundObject, Page, count, find
+from .query import Page, Rows, count, exists, find, find_by_id
+from .query_items import FoundObject, JoinedObject
+from .query_requests import Include, Query
+from .query_rows import Included
 from .steps import Step
 from .tasks import RunningTask, cancel_task, current_task, start_task, task
 from .transient import Transient
@@ -42,14 +46,21 @@ __all__ = [
     "CallError",
     "Cancelled",
     "Change",
+    "Column",
     "Context",
     "FieldList",
     "FieldMap",
     "Flow",
     "FoundObject",
+    "Group",
+    "Include",
+    "Included",
+    "JoinedObject",
     "MethodError",
     "Outcome",
     "Page",
+    "Query",
+    "Rows",
     "RunningTask",
     "Step",
     "Transient",
@@ -57,6 +68,7 @@ __all__ = [
     "User",
     "VisitorAccess",
     "Workflow",
+    "aggregate",
     "atomic",
     "cancel_task",
     "cancel_timer",
@@ -67,9 +79,11 @@ __all__ = [
     "current_task",
     "delete_object",
     "emit",
+    "exists",
     "expire",
     "external",
     "find",
+    "find_by_id",
     "functions",
     "http",
     "message",

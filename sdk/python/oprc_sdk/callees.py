@@ -9,15 +9,17 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from . import query
+from . import aggregates, query
+from .aggregates import aggregate
 from .calls import functions, message, remote
-from .query import count, find
+from .query import count, exists, find, find_by_id
 from .sources import global_value
 
+_QUERIES = (find, find_by_id, exists, count, aggregate)
 # The functions whose first argument is a class.
-_CALLING = (remote, functions, message, find, count)
+_CALLING = (remote, functions, message, *_QUERIES)
 # The members of the SDK through which code reaches a query.
-_QUERYING = {"find", "count", "query", "*"}
+_QUERYING = {*(function.__name__ for function in _QUERIES), "query", "aggregates", "*"}
 _SDK = "oprc_sdk"
 
 
@@ -39,7 +41,7 @@ def may_query(files: Iterable[Path]) -> bool:
     project has imported has access to one. In doubt, the answer is yes.
     """
     own = {os.path.abspath(file) for file in files if file.suffix == ".py"}
-    gates = (find, count, query, sys.modules[_SDK])
+    gates = (*_QUERIES, query, aggregates, sys.modules[_SDK])
     for name, module in list(sys.modules.items()):
         members = vars(module) if type(module) is type(sys) else {}
         if members.get("__file__") in own or name.partition(".")[0] in (_SDK, "__main__"):

@@ -1,8 +1,8 @@
 """The interfaces of the package `oprc:odgm`, and those of WASI.
 
 In a unit test, messages, events, signals, deletion and the expiry of fields have no effect, and
-tasks do not start. There is no user and no connection. Calls of other objects and HTTP requests
-fail. The configuration is the environment of the process.
+tasks do not start. There is no user and no connection. Queries, calls of other objects and HTTP
+requests fail. The configuration is the environment of the process.
 """
 
 import contextlib
@@ -78,6 +78,10 @@ def _unavailable(*_: object) -> NoReturn:
     )
 
 
+def _no_query(*_: object) -> NoReturn:
+    raise RuntimeError("a unit test cannot run a query; test this method with oprc_sdk.testing")
+
+
 def _no_http(*_: object) -> NoReturn:
     raise RuntimeError("a unit test cannot send HTTP requests; replace oprc_sdk.http.request")
 
@@ -119,7 +123,7 @@ _imports: Any = SimpleNamespace(
         Due_Delay=_none,
         Due_At=_none,
     ),
-    objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, run_query=_unavailable),
+    objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, run_query=_no_query),
     tasks=SimpleNamespace(
         start=_none,
         cancel=_none,

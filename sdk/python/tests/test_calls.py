@@ -218,7 +218,7 @@ class CallsTest(unittest.TestCase):
         self.assertEqual(count(Stock, where=where, scan=True, snapshot=True), 7)
         sent = (
             '{"where":{"tags":{"has":"null"},"price":{"gt":1.000000000000000001},'
-            '"note":{"eq":null}},"scan":true,"snapshot":true,"count":true}'
+            '"note":{"eq":null}},"order":[],"scan":true,"snapshot":true,"count":true}'
         )
         self.assertEqual(self.calls, [("Stock", sent)])
 

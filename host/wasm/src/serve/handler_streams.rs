@@ -83,7 +83,7 @@ pub struct ReceivedResponse {
     parts: Mutex<Parts>,
     changed: Notify,
     /// The response to HEAD has no body, whatever the handler sends.
-    drops_body: bool,
+    pub(super) drops_body: bool,
     /// Cancelled when the client has left.
     pub(super) abandoned: CancellationToken,
 }

@@ -288,7 +288,9 @@ async fn copy_body(
     while let Some(frame) = body.frame().await {
         let data = match frame {
             Ok(frame) => frame.into_data().unwrap_or_default(),
-            Err(_) if target.abandoned.is_cancelled() => break,
+            // The response to HEAD has the `Content-Length` of that to GET (RFC 9110, 8.6), so
+            // WASI takes its empty body for an unfinished one.
+            Err(_) if target.drops_body || target.abandoned.is_cancelled() => break,
             Err(error) => {
                 let detail = format!("the HTTP handler did not finish the response body: {error}");
                 return Err(handler_failed(&detail));

@@ -34,7 +34,7 @@ use crate::commands::objects::ls::{self, LsArgs};
 use crate::commands::objects::rm::{self, RmArgs};
 use crate::commands::objects::set::{self, SetArgs};
 use crate::commands::objects::watch::{self, WatchArgs};
-use crate::commands::test_server::{self, TestServerArgs, TestServerProcessArgs};
+use crate::commands::test_server::{self, TestQueriesArgs, TestServerArgs, TestServerProcessArgs};
 use crate::commands::update_sdk::{self, UpdateSdkArgs};
 use crate::commands::work::{self, WorkCommand};
 use crate::failure::Result;
@@ -144,6 +144,12 @@ enum Command {
     /// Run the server that `test-server` controls
     #[command(hide = true)]
     TestServerProcess(TestServerProcessArgs),
+    /// Answer the queries of Rust unit tests
+    ///
+    /// It reads the objects and queries of the tests from its standard input, and runs until that
+    /// ends. The Rust SDK starts it for a test run.
+    #[command(hide = true)]
+    TestQueries(TestQueriesArgs),
     /// Check that the server can serve calls; needs no key
     #[command(hide = true)]
     Ready(ClientArgs),
@@ -200,7 +206,7 @@ impl Cli {
             Command::Server(ServerCommand::Up(_)) if io::stderr().is_terminal() => TERMINAL_FILTER,
             Command::Server(_) => SERVER_FILTER,
             Command::Dev(_) => DEV_FILTER,
-            Command::TestServerProcess(_) => TEST_FILTER,
+            Command::TestServerProcess(_) | Command::TestQueries(_) => TEST_FILTER,
             _ => CLIENT_FILTER,
         };
         logging::init(self.log.clone(), default, self.log_format)
@@ -247,6 +253,7 @@ impl Cli {
             Command::Key(command) => key::run(command).await,
             Command::TestServer(args) => test_server::run(args).await,
             Command::TestServerProcess(args) => test_server::run_process(args, &settings).await,
+            Command::TestQueries(args) => test_server::run_queries(args, &settings).await,
             Command::Ready(client) => Client::new(&client)?.check_ready().await,
             Command::Completions { shell } => help::completions(&Self::command(), shell),
             Command::Man(args) => help::manual(Self::command(), &args),

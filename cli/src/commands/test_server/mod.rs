@@ -3,12 +3,13 @@
 //!
 //! The command runs the server in a process of its own ([`server_process`]), so that a crash is a
 //! real one. [`control_api`] accepts requests of tests, and [`instructions`] passes them to that
-//! process.
+//! process. [`unit_tests`] is a command of its own, for tests that run their classes themselves.
 
 mod control_api;
 mod files;
 mod instructions;
 mod server_process;
+mod unit_tests;
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -30,6 +31,7 @@ use crate::server::signals::Signals;
 use crate::terminal::{output, standard_input};
 
 pub(crate) use self::instructions::{TestServerProcessArgs, run as run_process};
+pub(crate) use self::unit_tests::{TestQueriesArgs, run as run_queries};
 
 /// Requests of tests that wait for an earlier one.
 const REQUESTS_MAX: usize = 64;

@@ -43,7 +43,8 @@
 //! | --- | --- |
 //! | store state | [`macro@class`], [`FieldMap`], [`FieldList`], [`Lazy`] |
 //! | write methods, and admit end users | [`methods`] |
-//! | call objects, send messages, set timers, find objects | [`Class`], [`interface`] |
+//! | call objects, send messages, set timers | [`Class`], [`interface`] |
+//! | find, join and aggregate objects | [`Query`], [`macro@Row`], [`Object`] |
 //! | run for minutes, or wait for days | [`task`], [`workflow`] |
 //! | send and serve HTTP, use WebSockets | [`http`], [`socket`] |
 //! | test a class | `testing`, which does not exist in components |
@@ -92,8 +93,11 @@ pub use class::Class;
 pub use config::config;
 pub use context::ObjectRef;
 pub use event::emit;
-pub use oprc_sdk_macros::{class, interface, methods, transient};
-pub use query::{Condition, Field, Found, Ordered, Page, Query};
+pub use oprc_sdk_macros::{Row, class, interface, methods, transient};
+pub use query::{
+    Aggregate, Aggregates, Condition, Elements, Field, Found, GroupKey, GroupOrder, Groups,
+    IndexCondition, Object, Ordered, Page, Predicate, Query, Row, Rows, Summable,
+};
 /// Any JSON value.
 pub use serde_json::Value as Json;
 pub use serde_json::json;
@@ -114,7 +118,8 @@ pub mod __private {
         Answer, Arguments, Callee, Classify, IsHelper, NotResult, Payload, Probe, StartsWorkflows,
         Target, encode, reply,
     };
-    pub use crate::http::{Serve, handler};
+    pub use crate::http::{HandlerRequest, HandlerResponse, Serve, block_on, handler};
+    pub use crate::query::{Included, Selection, Source};
     pub use crate::registry::{ClassEntry, InterfaceEntry, Kind, MethodEntry, Public};
     pub use crate::schema::{MethodSchema, Note, Notes, state_schema};
     pub use crate::state::{State, Stored, authorize, erase, lend, read, upgrade, write};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, BufRead, Read};
 
-use wasip2::http::types::{self, ErrorCode, Fields, IncomingBody, OutgoingBody};
+use wasip2::http::types::{self, ErrorCode, IncomingBody, OutgoingBody};
 use wasip2::io::streams::{InputStream, StreamError};
 
 /// WASI accepts 4,096 bytes in one write.
@@ -15,9 +15,9 @@ const READ_BYTES: u64 = 65_536;
 /// connection.
 #[derive(Debug)]
 pub struct Body {
-    // a resource must end before its parent, and fields are dropped in this order
-    stream: InputStream,
-    _incoming: IncomingBody,
+    /// None in a unit test, where `unread` is the whole body. A resource must end before its
+    /// parent, and the members of a tuple are dropped in their order.
+    source: Option<(InputStream, IncomingBody)>,
     origin: String,
     unread: VecDeque<u8>,
 }
@@ -34,12 +34,30 @@ pub struct Error {
 
 impl Body {
     pub(super) fn new(incoming: IncomingBody, origin: &str) -> Self {
+        let stream = incoming.stream().expect("the stream is taken once");
         Self {
-            stream: incoming.stream().expect("the stream is taken once"),
-            _incoming: incoming,
+            source: Some((stream, incoming)),
             origin: origin.to_owned(),
             unread: VecDeque::new(),
         }
+    }
+
+    /// A body that has arrived completely.
+    #[cfg(not(target_family = "wasm"))]
+    pub(super) fn complete(bytes: Vec<u8>) -> Self {
+        Self {
+            source: None,
+            origin: String::new(),
+            unread: bytes.into(),
+        }
+    }
+
+    /// Waits for some bytes. Returns none at the end of the body.
+    #[cfg(feature = "http")]
+    pub(super) fn next_piece(&mut self) -> Result<Option<Vec<u8>>, Error> {
+        while self.unread.is_empty() && self.receive()? {}
+        let piece = Vec::from(std::mem::take(&mut self.unread));
+        Ok((!piece.is_empty()).then_some(piece))
     }
 
     /// Waits for the rest of the body.
@@ -53,7 +71,10 @@ impl Body {
 
     /// Waits for further bytes. Returns false at the end of the body.
     fn receive(&mut self) -> Result<bool, Error> {
-        match self.stream.blocking_read(READ_BYTES) {
+        let Some((stream, _)) = &self.source else {
+            return Ok(false);
+        };
+        match stream.blocking_read(READ_BYTES) {
             Ok(part) => {
                 self.unread.extend(part);
                 Ok(true)
@@ -118,9 +139,13 @@ pub(super) fn write_body(body: OutgoingBody, pieces: impl IntoIterator<Item: AsR
     }
 }
 
-pub(super) fn header_list(headers: &Fields) -> Vec<(String, String)> {
-    let as_text = |(name, value): (_, Vec<u8>)| (name, String::from_utf8_lossy(&value).into());
-    headers.entries().into_iter().map(as_text).collect()
+/// Converts the values of headers to text. Bytes that are not UTF-8 become U+FFFD.
+pub(super) fn header_list(headers: &[(String, Vec<u8>)]) -> Vec<(String, String)> {
+    let as_text = |value| String::from_utf8_lossy(value).into_owned();
+    let headers = headers.iter();
+    headers
+        .map(|(name, value)| (name.clone(), as_text(value)))
+        .collect()
 }
 
 pub(super) fn find_header<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h str> {

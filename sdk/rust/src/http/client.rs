@@ -130,7 +130,7 @@ impl Request {
         let incoming = response.consume().expect("the body is taken once");
         Ok(Response {
             status: response.status(),
-            headers: header_list(&response.headers()),
+            headers: header_list(&response.headers().entries()),
             body: Body::new(incoming, url.origin),
         })
     }
@@ -159,6 +159,46 @@ impl Request {
             .and_then(|()| request.set_path_with_query(Some(&url.path)))
             .map_err(|()| ErrorCode::HttpRequestUriInvalid)?;
         Ok(request)
+    }
+}
+
+/// A request of a test to the handler of a class.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) struct TestRequest {
+    pub(crate) method: String,
+    /// The path below that of the handler, with the query. It is percent-encoded.
+    pub(crate) target: String,
+    /// The names are in lower case.
+    pub(crate) headers: Vec<(String, Vec<u8>)>,
+    pub(crate) body: Vec<u8>,
+}
+
+#[cfg(not(target_family = "wasm"))]
+impl TestRequest {
+    /// Takes the URL of `request` as a path.
+    ///
+    /// # Panics
+    /// If the URL is not a path, or a header has a line break.
+    #[track_caller]
+    pub(crate) fn new(request: Request) -> Self {
+        let url = format!("http://handler{}", request.url);
+        let Some(url) = Url::parse(&url).filter(|_| request.url.starts_with('/')) else {
+            panic!(
+                "{:?} is no path of a handler, such as \"/polls/lunch\"",
+                request.url
+            );
+        };
+        for (name, value) in &request.headers {
+            let mut bytes = name.bytes().chain(value.iter().copied());
+            let has_break = bytes.any(|byte| matches!(byte, b'\r' | b'\n'));
+            assert!(!has_break, "the header {name:?} has a line break");
+        }
+        Self {
+            method: request.method,
+            target: url.path,
+            headers: request.headers,
+            body: request.body.unwrap_or_default(),
+        }
     }
 }
 

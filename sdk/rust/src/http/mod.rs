@@ -41,15 +41,27 @@
 //!     }
 //! }
 //! ```
+//!
+//! With the Cargo feature `http`, the handler can also take an `http::Request<Body>` and return an
+//! `http::Response`. The function `serve` then passes the request to an axum router.
 
 mod body;
 mod client;
+mod handler;
 mod server;
+#[cfg(feature = "http")]
+mod standard;
 
 pub use wasip2::http::types::ErrorCode;
 
 pub use self::body::{Body, Error};
+#[cfg(not(target_family = "wasm"))]
+pub(crate) use self::client::TestRequest;
 pub use self::client::{Request, Response};
+#[doc(hidden)]
+pub use self::handler::{HandlerRequest, HandlerResponse, block_on};
 #[doc(hidden)]
 pub use self::server::{Serve, handler};
 pub use self::server::{ServerRequest, ServerResponse};
+#[cfg(feature = "http")]
+pub use self::standard::serve;

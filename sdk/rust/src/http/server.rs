@@ -6,6 +6,8 @@ use serde::Serialize;
 use wasip2::http::types::{Fields, IncomingRequest, Method, OutgoingResponse, ResponseOutparam};
 
 use super::body::{Body, find_header, header_list, write_body};
+#[cfg(not(target_family = "wasm"))]
+use super::client::{Response, TestRequest};
 use crate::host::context;
 use crate::registry::{self, Handler};
 use crate::turn;
@@ -27,8 +29,9 @@ pub struct ServerRequest {
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Body,
-    /// It must outlive its body.
-    _incoming: IncomingRequest,
+    /// The headers with the bytes of their values, which need not be UTF-8.
+    #[cfg_attr(not(feature = "http"), allow(dead_code))]
+    pub(super) exact_headers: Vec<(String, Vec<u8>)>,
 }
 
 impl ServerRequest {
@@ -48,7 +51,8 @@ impl ServerRequest {
         context::has_client_left()
     }
 
-    fn new(incoming: IncomingRequest) -> Self {
+    /// `incoming` must outlive the body.
+    fn receive(incoming: &IncomingRequest) -> Self {
         let method = match incoming.method() {
             Method::Get => "GET".to_owned(),
             Method::Head => "HEAD".to_owned(),
@@ -62,16 +66,27 @@ impl ServerRequest {
             Method::Other(other) => other,
         };
         let target = incoming.path_with_query().unwrap_or_default();
-        let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-        let headers = header_list(&incoming.headers());
+        let headers = incoming.headers().entries();
         let body = incoming.consume().expect("the body is taken once");
+        Self::new(method, &target, headers, Body::new(body, "this handler"))
+    }
+
+    /// The request of a unit test.
+    #[cfg(not(target_family = "wasm"))]
+    pub(crate) fn of_test(request: TestRequest) -> Self {
+        let body = Body::complete(request.body);
+        Self::new(request.method, &request.target, request.headers, body)
+    }
+
+    fn new(method: String, target: &str, headers: Vec<(String, Vec<u8>)>, body: Body) -> Self {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         Self {
             method,
             path: path.to_owned(),
             query: query.to_owned(),
-            headers,
-            body: Body::new(body, "this handler"),
-            _incoming: incoming,
+            headers: header_list(&headers),
+            body,
+            exact_headers: headers,
         }
     }
 }
@@ -95,9 +110,12 @@ impl ServerResponse {
     }
 
     /// Adds a header.
-    pub fn header(mut self, name: &str, value: impl AsRef<str>) -> Self {
-        let value = value.as_ref().trim().into();
-        self.headers.push((name.to_ascii_lowercase(), value));
+    pub fn header(self, name: &str, value: impl AsRef<str>) -> Self {
+        self.exact_header(name, value.as_ref().trim().as_bytes())
+    }
+
+    pub(super) fn exact_header(mut self, name: &str, value: &[u8]) -> Self {
+        self.headers.push((name.to_ascii_lowercase(), value.into()));
         self
     }
 
@@ -121,6 +139,16 @@ impl ServerResponse {
         self
     }
 
+    /// Reads the whole body, for a unit test.
+    #[cfg(not(target_family = "wasm"))]
+    pub(crate) fn complete(self) -> Response {
+        Response {
+            status: self.status,
+            headers: header_list(&self.headers),
+            body: self.pieces.flatten().collect(),
+        }
+    }
+
     fn send(self, outparam: ResponseOutparam) {
         let headers = Fields::from_list(&self.headers);
         let response =
@@ -138,13 +166,15 @@ impl ServerResponse {
 pub const fn handler<H: Serve>() -> Handler {
     Handler {
         route,
-        serve: |request, outparam| H::SERVE(ServerRequest::new(request)).send(outparam),
+        serve: |request, outparam| H::handle_http(ServerRequest::receive(&request)).send(outparam),
     }
 }
 
 /// A class with the mark `#[http]` on a function.
+#[diagnostic::on_unimplemented(message = "the class `{Self}` has no function with `#[http]`")]
 pub trait Serve {
-    const SERVE: fn(ServerRequest) -> ServerResponse;
+    /// Runs that function.
+    fn handle_http(request: ServerRequest) -> ServerResponse;
 }
 
 fn route(request: IncomingRequest, outparam: ResponseOutparam) {

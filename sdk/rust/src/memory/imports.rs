@@ -72,18 +72,19 @@ pub(crate) mod fields {
         );
         with(|world| {
             let tentative = std::mem::take(&mut world.run().tentative);
-            let fields = &mut world.object_to_change("a write").fields;
-            fields.extend(tentative);
-            fields.insert(key.to_owned(), value.to_owned());
+            let object = world.object_to_change("a write");
+            object.exists = true;
+            object.fields.extend(tentative);
+            object.fields.insert(key.to_owned(), value.to_owned());
         });
     }
 
     pub(crate) fn initialize(key: &str, value: &[u8]) {
         with(|world| {
-            let fields = if world.object().fields.is_empty() {
-                &mut world.run().tentative
-            } else {
+            let fields = if world.object().exists {
                 &mut world.object().fields
+            } else {
+                &mut world.run().tentative
             };
             fields.insert(key.to_owned(), value.to_owned());
         });
@@ -161,6 +162,7 @@ pub(crate) mod fields {
                 Work::Unsupported(_) => false,
             };
             let object = world.object_to_change("a deletion");
+            object.exists = false;
             object.fields.clear();
             object.expirations.clear();
             object.outbox.retain(|message| !is_for_itself(message));
@@ -228,13 +230,12 @@ pub(crate) mod context {
 }
 
 pub(crate) mod objects {
-    use super::super::turns;
-    use super::super::world::refuse;
+    use super::super::{queries, turns};
     use crate::bindings::odgm::objects::{Error, Problem};
     use crate::bindings::odgm::types::ObjectRef;
 
     pub(crate) fn invoke(to: &ObjectRef, method: &str, payload: &[u8]) -> Result<Vec<u8>, Error> {
-        super::check_key(&to.id);
+        turns::check_id(&to.id)?;
         turns::call(&to.class, Some(&to.id), method, payload)
     }
 
@@ -243,6 +244,7 @@ pub(crate) mod objects {
         method: &str,
         payload: &[u8],
     ) -> Result<Vec<u8>, Error> {
+        turns::check_id(&to.id)?;
         turns::admit_client(&to.class, &to.id, method)?;
         invoke(to, method, payload)
     }
@@ -251,8 +253,9 @@ pub(crate) mod objects {
         turns::call(class, None, function, payload)
     }
 
-    pub(crate) fn run_query(class: &str, _request: &str) -> Result<String, Problem> {
-        refuse(&format!("query the objects of {class}"))
+    pub(crate) fn run_query(class: &str, request: &str) -> Result<String, Problem> {
+        turns::prepare_query(class);
+        queries::run(class, request)
     }
 }
 

@@ -3,10 +3,12 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 use serde_json::value::RawValue;
 
+use super::queries;
 use super::world::{Object, Run, Work, World, refuse, with};
 use crate::bindings::odgm::objects::{Error, Problem};
 use crate::bindings::odgm::types::{Identity, ObjectRef};
@@ -16,6 +18,17 @@ use crate::turn;
 
 /// The messages that one advance of the clock runs. Some classes set timers for ever.
 const MESSAGES_MAX: usize = 100_000;
+
+/// The limit of a server.
+const ID_BYTES_MAX: usize = 256;
+
+/// The keys of the fields whose initial values are computed, by class.
+static COMPUTED_FIELDS: LazyLock<BTreeMap<&str, Vec<String>>> = LazyLock::new(|| {
+    let keys = |class: &ClassEntry| {
+        serde_json::from_value((class.state_schema)()["computedFields"].take()).unwrap_or_default()
+    };
+    registry::classes().map(|it| (it.name, keys(it))).collect()
+});
 
 /// How a method passes on the JSON of its callee's error.
 pub(super) struct Propagated(pub(super) String);
@@ -61,6 +74,20 @@ pub(super) fn call(
     run_method(entry, method, run, payload)
 }
 
+/// Checks that an object can have this id.
+pub(super) fn check_id(id: &str) -> Result<(), Error> {
+    let is_text = (1..=ID_BYTES_MAX).contains(&id.len()) && !id.contains(char::is_control);
+    if is_text && !matches!(id, "." | "..") {
+        return Ok(());
+    }
+    let given: String = id.chars().take(64).collect();
+    let detail = format!(
+        "{given:?} is not a valid object id: allowed is 1 to {ID_BYTES_MAX} bytes of UTF-8 \
+         without control characters, except '.' and '..'"
+    );
+    Err(problem("invalid", &detail))
+}
+
 /// The user that the present call came from, and whether it has only the rights of a visitor.
 fn client() -> (Option<Identity>, bool) {
     with(|world| match world.runs.last() {
@@ -80,14 +107,46 @@ pub(super) fn admit_client(class: &str, id: &str, method: &str) -> Result<(), Er
 
 /// Runs `body` like a method of an object, and returns its value.
 pub(crate) fn run_on_object<T>(class: &str, id: &str, body: impl FnOnce() -> T) -> T {
+    run_for_test(class, Some(id), body)
+}
+
+/// Runs `body` like the HTTP handler of a class, and returns its value.
+pub(crate) fn run_handler<T>(class: &str, body: impl FnOnce() -> T) -> T {
+    run_for_test(class, None, body)
+}
+
+fn run_for_test<T>(class: &str, id: Option<&str>, body: impl FnOnce() -> T) -> T {
     let class = find_class(class);
     let run = Run {
         user: with(|world| world.user.clone()),
         is_visitor: with(|world| world.is_visitor),
         is_for_client: with(|world| world.user.is_some() || world.is_visitor),
-        ..new_run(class, Some(id), Kind::Plain)
+        ..new_run(class, id, Kind::Plain)
     };
     in_turn(class, run, || Ok(body())).unwrap_or_else(|error| panic!("{error:?}"))
+}
+
+/// Prepares a query of `class` as a server does: an object whose field has expired gets that
+/// field's computed initial value. All classes need that, because a query can include others.
+pub(super) fn prepare_query(class: &str) {
+    find_class(class);
+    let incomplete: Vec<_> = with(|world| {
+        let now = world.now();
+        let is_incomplete = |((class, id), object): &(&(String, String), &Object)| {
+            let lacks =
+                |key: &String| !object.fields.contains_key(key) || object.has_expired(key, now);
+            let is_own = |run: &Run| run.class == *class && run.id.as_ref() == Some(id);
+            object.exists
+                && COMPUTED_FIELDS[class.as_str()].iter().any(lacks)
+                && !world.runs.iter().any(is_own)
+        };
+        let objects = world.objects.iter().filter(is_incomplete);
+        objects.map(|(key, _)| key.clone()).collect()
+    });
+    for (class, id) in incomplete {
+        let entry = find_class(&class);
+        run_on_object(&class, &id, || (entry.upgrade)(entry.state_version));
+    }
 }
 
 /// Moves the clock, and runs each message at the time at which it is due.
@@ -161,6 +220,7 @@ fn new_run(class: &ClassEntry, id: Option<&str>, kind: Kind) -> Run {
         class: class.name.to_owned(),
         id: id.map(str::to_owned),
         kind,
+        before: None,
         has_changed_others: false,
         tentative: BTreeMap::new(),
         user: None,
@@ -248,10 +308,10 @@ fn in_turn<T>(
 ) -> Result<T, Error> {
     let key = run.id.clone().map(|id| (run.class.clone(), id));
     let is_atomic = run.kind == Kind::Atomic;
-    let (own_before, all_before) = with(|world| {
+    let all_before = with(|world| {
         world.runs.push(run);
-        let own = key.is_some().then(|| without_expired(world).clone());
-        (own, is_atomic.then(|| world.objects.clone()))
+        world.run().before = key.is_some().then(|| without_expired(world).clone());
+        is_atomic.then(|| world.objects.clone())
     });
 
     let ended = catch_unwind(AssertUnwindSafe(|| {
@@ -260,20 +320,32 @@ fn in_turn<T>(
     }));
 
     let run = with(|world| world.runs.pop()).expect("it was pushed");
-    let result = ended.unwrap_or_else(|panic| Err(failure_of(panic)));
+    let mut result = ended.unwrap_or_else(|panic| Err(failure_of(panic)));
     let in_transaction = with(|world| world.runs.iter().any(|run| run.kind == Kind::Atomic));
     if result.is_err() && in_transaction && run.has_changed_others {
         refuse("undo a call of an atomic method that has changed further objects before it failed");
+    }
+
+    let has_changed = |world: &mut World| {
+        let own = key.as_ref().and_then(|key| world.objects.get(key));
+        run.has_changed_others || own != run.before.as_ref()
+    };
+    // An atomic method is checked as a whole.
+    if result.is_ok()
+        && !in_transaction
+        && with(has_changed)
+        && let Err(violation) = queries::check_unique()
+    {
+        result = Err(Error::Problem(violation));
     }
 
     with(|world| {
         match (result.is_ok(), all_before) {
             (true, _) => {}
             (false, Some(objects)) => world.objects = objects,
-            (false, None) => world.objects.extend(key.clone().zip(own_before.clone())),
+            (false, None) => world.objects.extend(key.clone().zip(run.before.clone())),
         }
-        let own = key.and_then(|key| world.objects.get(&key));
-        let has_changed = run.has_changed_others || own != own_before.as_ref();
+        let has_changed = has_changed(world);
         if let Some(caller) = world.runs.last_mut() {
             caller.has_changed_others |= has_changed;
         }
@@ -300,6 +372,9 @@ fn failure_of(panic: Box<dyn Any + Send>) -> Error {
     }
     if let Some(Propagated(json)) = panic.downcast_ref() {
         return Error::Failed(json.clone());
+    }
+    if let Some(problem) = panic.downcast_ref::<Problem>() {
+        return Error::Problem(problem.clone());
     }
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

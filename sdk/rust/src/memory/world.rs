@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use crate::bindings::odgm::objects::Problem;
 use crate::bindings::odgm::types::{Identity, ObjectRef};
 use crate::registry::Kind;
 
@@ -33,11 +34,19 @@ pub(crate) struct World {
 /// What a turn commits.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Object {
+    /// It was written and not deleted. An object continues to exist without fields.
+    pub(super) exists: bool,
     pub(super) fields: BTreeMap<String, Vec<u8>>,
     /// When fields are deleted, by key.
     pub(super) expirations: BTreeMap<String, SystemTime>,
     /// The messages that it has sent, and that have not run.
     pub(super) outbox: Vec<Message>,
+}
+
+impl Object {
+    pub(super) fn has_expired(&self, key: &str, now: SystemTime) -> bool {
+        self.expirations.get(key).is_some_and(|due| *due <= now)
+    }
 }
 
 #[derive(Clone)]
@@ -73,6 +82,8 @@ pub(super) struct Run {
     /// None for a function.
     pub(super) id: Option<String>,
     pub(super) kind: Kind,
+    /// Its object as it was when the run began.
+    pub(super) before: Option<Object>,
     /// Whether one of its calls has changed an object.
     pub(super) has_changed_others: bool,
     /// The computed initial values of an object that does not exist. A write stores them.
@@ -98,8 +109,23 @@ pub(crate) fn now() -> SystemTime {
 /// Ends a test that is about to do `what`. No caller can handle that like the failure of a call.
 #[track_caller]
 pub(crate) fn refuse(what: &str) -> ! {
+    fail(&format!(
+        "a unit test cannot {what}; use `oprc::testing::TestServer`"
+    ))
+}
+
+/// Ends the test with a message, even if a caller handles the failures of its calls.
+#[track_caller]
+pub(super) fn fail(message: &str) -> ! {
     with(|world| world.has_refused = true);
-    panic!("a unit test cannot {what}; use `oprc::testing::TestServer`")
+    panic!("{message}")
+}
+
+/// Ends the running method, whose caller gets the problem.
+pub(super) fn end_call(problem: Problem) -> ! {
+    let is_in_method = with(|world| !world.runs.is_empty());
+    assert!(is_in_method, "{}: {}", problem.code, problem.detail);
+    std::panic::resume_unwind(Box::new(problem))
 }
 
 impl World {

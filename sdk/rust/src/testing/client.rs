@@ -7,10 +7,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::wire::{open, path_character, read_response, unique_id};
+use super::wire::{
+    open, open_exact, path_character, read_response, read_whole_response, unique_id,
+};
 use crate::bindings::odgm::objects::{Error as Refusal, Problem};
 use crate::bindings::odgm::types::ObjectRef;
 use crate::calls::{Address, Answer, CallError, Callee, Checked, StartsWorkflows, Target, decode};
+use crate::http::{Request, Response, TestRequest};
 
 /// Time for which a call is repeated while the server starts again.
 const RETRY_TIME: Duration = Duration::from_secs(30);
@@ -95,8 +98,36 @@ impl TestClient {
         C::methods_on(TestStarts(self.methods::<C>(id)))
     }
 
-    /// Sends a request to the HTTP handler of a class, and returns the status and the body. `path`
-    /// is that of the handler, such as `/polls/lunch?open=1`.
+    /// Sends a request to the HTTP handler of a class. The URL of the request is the path below
+    /// that of the handler, such as `/polls/lunch?open=1`. An `Authorization` header replaces the
+    /// token of this client. Redirects are not followed.
+    ///
+    /// # Panics
+    /// If the URL is not a path, or there is no response.
+    #[track_caller]
+    pub fn fetch<C: Callee>(&self, request: Request) -> Response {
+        let request = TestRequest::new(request);
+        let has = |name: &str| request.headers.iter().any(|(own, _)| own == name);
+        let mut lines = String::new();
+        if !has("host") {
+            lines += &format!("Host: {}\r\n", self.address);
+        }
+        if !has("authorization") {
+            lines += &self.credentials;
+        }
+        for (name, value) in &request.headers {
+            if name != "content-length" {
+                lines += &format!("{name}: {}\r\n", String::from_utf8_lossy(value));
+            }
+        }
+        let path = format!("/api/v1/classes/{}/http{}", C::NAME, request.target);
+        open_exact(&self.address, &request.method, &path, &lines, &request.body)
+            .and_then(read_whole_response)
+            .expect("the test server runs")
+    }
+
+    /// Like [`Self::fetch`], for a request with JSON and no other headers. Returns the status and
+    /// the body.
     pub fn request<C: Callee>(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let path = format!("/api/v1/classes/{}/http{path}", C::NAME);
         let response = open(&self.address, method, &path, &self.credentials, body);

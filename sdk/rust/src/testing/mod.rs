@@ -30,9 +30,13 @@
 //! assert!(testing::with_state("hall", |lamp: &mut Lamp| !lamp.is_on));
 //! ```
 //!
-//! A unit test panics at what it cannot imitate: queries, HTTP requests, classes of other projects,
-//! and running a task, a workflow or a reply. It does not read the manifest, so it has no triggers,
-//! schedules or limits of calls.
+//! Queries and unique indexes work as on a server, with the indexes of the `oprc.toml` next to
+//! `Cargo.toml`. They need the program `oprc` in the `PATH`, or in `OPRC_BINARY`. A query that
+//! lacks an index fails the test, with the index to declare.
+//!
+//! A unit test panics at what it cannot imitate: outgoing HTTP requests, classes of other projects,
+//! and running a task, a workflow or a reply. It takes only the indexes from the manifest, so it
+//! has no triggers, schedules or limits of calls.
 //!
 //! **A test with a [`TestServer`]** runs the built component with its manifest:
 //!
@@ -56,6 +60,7 @@ pub use self::server::TestServer;
 pub use self::wire::unique_id;
 use crate::bindings::odgm::types::Identity;
 use crate::calls::Callee;
+use crate::http::{Request, Response, Serve, ServerRequest, TestRequest};
 use crate::memory;
 use crate::state::{self, State};
 use crate::user::User;
@@ -105,4 +110,18 @@ pub fn set_config(name: &str, value: Option<&str>) {
 /// to prepare them.
 pub fn with_state<C: State + Callee, T>(id: &str, body: impl FnOnce(&mut C) -> T) -> T {
     memory::run_on_object(C::NAME, id, || state::change(body))
+}
+
+/// In a unit test: runs the HTTP handler of a class, and returns its response. The URL of the
+/// request is the path below that of the handler, such as `/polls/lunch?open=1`.
+///
+/// The handler's caller is the one that [`set_user`] or [`set_visitor`] has set. All paths are
+/// open, whatever the manifest says.
+///
+/// # Panics
+/// If the URL is not a path, or the handler fails.
+#[track_caller]
+pub fn fetch<C: Callee + Serve>(request: Request) -> Response {
+    let request = ServerRequest::of_test(TestRequest::new(request));
+    memory::run_handler(C::NAME, || C::handle_http(request).complete())
 }

@@ -16,6 +16,7 @@ use super::client::TestClient;
 use super::wire::{open, read_response};
 use crate::calls::Callee;
 use crate::duration::milliseconds;
+use crate::memory;
 use crate::user::User;
 
 /// A server with the classes of one or more projects. Its data is in memory, and tests move its
@@ -47,10 +48,7 @@ impl TestServer {
 
     /// Starts a server with the classes of these projects: directories with an `oprc.toml`.
     pub fn start(projects: &[&Path]) -> Self {
-        Self::start_program(
-            &std::env::var_os("OPRC_BINARY").unwrap_or_else(|| "oprc".into()),
-            projects,
-        )
+        Self::start_program(&memory::program(), projects)
     }
 
     fn start_program(program: &OsString, projects: &[&Path]) -> Self {

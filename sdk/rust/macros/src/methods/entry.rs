@@ -4,7 +4,7 @@ use heck::ToUpperCamelCase as _;
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::spanned::Spanned as _;
-use syn::{Error, Ident};
+use syn::{Error, FnArg, Ident, ReturnType, Signature};
 
 use super::parse::{Class, Method};
 use crate::member::{Kind, Member, Param};
@@ -133,11 +133,37 @@ fn run(class: &Ident, member: &Member, values: &[TokenStream]) -> TokenStream {
     }
 }
 
-fn serve(class: &Ident, handler: &Ident) -> TokenStream {
-    let function = quote_spanned!(handler.span()=> #class::#handler);
+/// Calls the HTTP handler. Each conversion has the span of its type, where the compiler then
+/// reports a type that a handler cannot have.
+fn serve(class: &Ident, handler: &Signature) -> TokenStream {
+    let name = &handler.ident;
+    let request = Ident::new("request", Span::mixed_site());
+    let parameter = match handler.inputs.first() {
+        Some(FnArg::Typed(parameter)) => parameter.ty.span(),
+        _ => name.span(),
+    };
+    let result = match &handler.output {
+        ReturnType::Type(_, ty) => ty.span(),
+        ReturnType::Default => name.span(),
+    };
+
+    let argument = quote_spanned! {parameter=>
+        ::oprc::__private::HandlerRequest::from_server(#request)
+    };
+    let mut call = quote_spanned!(name.span()=> #class::#name(#argument));
+    if handler.asyncness.is_some() {
+        call = quote_spanned!(name.span()=> ::oprc::__private::block_on(#call));
+    }
+    let response = Ident::new("response", Span::mixed_site().located_at(result));
+    let converted = quote_spanned! {result=>
+        ::oprc::__private::HandlerResponse::into_server(#response)
+    };
     quote! {
         impl ::oprc::__private::Serve for #class {
-            const SERVE: fn(::oprc::http::ServerRequest) -> ::oprc::http::ServerResponse = #function;
+            fn handle_http(#request: ::oprc::http::ServerRequest) -> ::oprc::http::ServerResponse {
+                let #response = #call;
+                #converted
+            }
         }
     }
 }

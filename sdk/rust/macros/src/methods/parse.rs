@@ -3,7 +3,8 @@
 use proc_macro2::TokenStream;
 use quote::{ToTokens as _, quote};
 use syn::{
-    Attribute, Error, FnArg, Ident, ImplItemFn, Result, ReturnType, Visibility, parse_quote,
+    Attribute, Error, FnArg, Ident, ImplItemFn, Result, ReturnType, Signature, Visibility,
+    parse_quote,
 };
 
 use crate::marks::{Marks, conditions, public_options, state_version};
@@ -22,7 +23,7 @@ pub(super) struct Class {
     pub(super) authorize: Option<Ident>,
     /// Its `user` is an `Option`.
     pub(super) has_optional_user: bool,
-    pub(super) http: Option<Ident>,
+    pub(super) http: Option<Signature>,
     /// With the state version.
     pub(super) upgrade: Option<(Ident, u32)>,
 }
@@ -53,7 +54,13 @@ impl Class {
         }
         if let Some(mark) = &marks.http {
             marks.allow(&["http"], "an HTTP handler; the manifest opens its paths")?;
-            return set_once(&mut self.http, ident, mark, "a class has one HTTP handler");
+            let signature = function.sig.clone();
+            return set_once(
+                &mut self.http,
+                signature,
+                mark,
+                "a class has one HTTP handler",
+            );
         }
         if ident == "authorize" {
             return self.add_rule(name, function, marks);

@@ -1,7 +1,8 @@
 //! The ways to reach a class from code.
 
 use crate::calls::{Address, Callee, Checked, Due, Message, Remote, Timer};
-use crate::query::Query;
+use crate::context::ObjectRef;
+use crate::query::{Object, Query};
 use crate::task::Task;
 
 /// Calls, messages, timers, tasks and queries. Each class and each [`interface`](crate::interface)
@@ -62,7 +63,7 @@ pub trait Class: Callee + Sized {
     }
 
     /// Like [`Self::at`], but each method returns the other failures as a
-    /// [`CallError`](crate::CallError).
+    /// [`CallError`](crate::CallError). An id that no object can have is the problem `invalid`.
     #[must_use = "call a method"]
     fn try_at(id: impl Address) -> Self::Methods<Checked<Remote>> {
         Self::methods_on(Checked(Remote::Object(id.of::<Self>())))
@@ -126,7 +127,14 @@ pub trait Class: Callee + Sized {
 
     /// Returns a query for all objects of the class.
     fn query() -> Query<Self> {
-        Query::new()
+        Query::new(Self::deployed_name())
+    }
+
+    /// Returns the stored state of one object, to ask whether it exists or to read its fields. The
+    /// class needs no method for that.
+    fn object(id: impl Address) -> Object<Self> {
+        let ObjectRef { class, id } = id.of::<Self>();
+        Object(Query::new(class).ids([id]))
     }
 }
 

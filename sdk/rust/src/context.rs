@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 pub use crate::bindings::odgm::types::ObjectRef;
-use crate::host::context as host;
+use crate::host::{context as host, fields};
 use crate::user::User;
 
 /// Returns the object that this method runs on; none in a function.
@@ -18,6 +18,13 @@ pub fn object() -> Option<ObjectRef> {
 #[track_caller]
 pub fn id() -> String {
     object().expect("a function has no object, and so no id").id
+}
+
+/// Returns whether the object that this method runs on has stored fields. The method's own changes
+/// do not count, because they are stored when it returns. So it is false in the method that creates
+/// the object, and also in a function.
+pub fn exists() -> bool {
+    object().is_some() && !fields::scan("", "", None, false, 1).items.is_empty()
 }
 
 /// Whether this call came from an authenticated client. False does not mean that it is trusted:

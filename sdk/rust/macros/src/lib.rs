@@ -14,6 +14,7 @@ mod marks;
 mod member;
 mod methods;
 mod notes;
+mod row;
 mod serde_checks;
 mod stubs;
 mod types;
@@ -68,6 +69,42 @@ pub fn class(options: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn methods(options: TokenStream, item: TokenStream) -> TokenStream {
     methods::expand(options.into(), syn::parse_macro_input!(item)).into()
+}
+
+/// Makes a struct a row of a query, for `Query::select` and `Object::row`. Each field of the struct
+/// gets the field of the class with the same name. The compiler checks that name and its type; a
+/// `Lazy<T>` of the class is a `T` in the row.
+///
+/// ```ignore
+/// #[derive(oprc::Row)]
+/// #[row(class = Article)]
+/// struct Listed {
+///     #[row(id)]
+///     id: String,
+///     title: String,
+///     #[row(include)]
+///     author: Author,
+/// }
+/// ```
+///
+/// | attribute of a field | the field gets |
+/// | --- | --- |
+/// | `#[row(id)]`, `#[row(version)]` | the object's id as a `String`, or its version as a `u64` |
+/// | `#[row(field = tags)]` | the class's field with this other name |
+/// | `#[row(key = "address#/city")]` | a member or a map entry, which the compiler does not check |
+/// | `#[row(include)]`, also with `field` or `key` | the objects whose ids are in the class's field (a join) |
+///
+/// An included field is another row, an `Option` of a row, or for a list of ids a `Vec` of rows. A
+/// missing object is `None` in an `Option`, is left out of a `Vec`, and otherwise ends the call. An
+/// included row cannot include further objects.
+///
+/// For a class of another project, write `#[row(interface = Stock)]`. The names and types of its
+/// fields are checked when the query runs.
+#[proc_macro_derive(Row, attributes(row))]
+pub fn row(item: TokenStream) -> TokenStream {
+    row::expand(&syn::parse_macro_input!(item))
+        .unwrap_or_else(syn::Error::into_compile_error)
+        .into()
 }
 
 /// Confirms that the changes of a `static` are lost at the end of each call, as those of a cache

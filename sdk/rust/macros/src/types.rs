@@ -35,9 +35,9 @@ pub(crate) fn referent(ty: &Type) -> Option<&Type> {
 }
 
 /// Returns a name inside `ty` that is `wanted`.
-pub(crate) fn find_name(ty: &Type, wanted: fn(&str) -> bool) -> Option<Ident> {
-    struct Finder(fn(&str) -> bool, Option<Ident>);
-    impl Visit<'_> for Finder {
+pub(crate) fn find_name(ty: &Type, wanted: impl Fn(&str) -> bool) -> Option<Ident> {
+    struct Finder<F>(F, Option<Ident>);
+    impl<F: Fn(&str) -> bool> Visit<'_> for Finder<F> {
         fn visit_ident(&mut self, name: &Ident) {
             if self.0(&name.to_string()) {
                 self.1 = Some(name.clone());

@@ -13,10 +13,12 @@ use syn::spanned::Spanned as _;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
     Expr, ExprClosure, ExprMethodCall, FnArg, Ident, ImplItem, Item, ItemImpl, Local, Macro, Pat,
-    Signature, Token, TraitItem, Type, parse_quote, parse_quote_spanned,
+    ReturnType, Signature, Token, TraitItem, Type, parse_quote, parse_quote_spanned,
 };
 
 use crate::crate_source::SourceItem;
+use crate::row::Row;
+use crate::types::find_name;
 
 /// The functions of the trait `Class` whose proxies wait for a call.
 const PROXIES: [&str; 6] = [
@@ -28,12 +30,16 @@ const PROXIES: [&str; 6] = [
     "try_functions",
 ];
 
+/// The functions of the trait `Class` that begin a query.
+const QUERIES: [&str; 2] = ["query", "object"];
+
 /// Rewrites the functions of `block`. `items` are those of the crate.
 pub(super) fn lend_state(class: &Ident, block: &mut ItemImpl, items: &[SourceItem]) {
     let functions = functions_of(items);
-    let local = querying(class, &functions, Vec::new());
+    let readers = readers_of(class, items);
+    let local = querying(&readers, &functions, Vec::new());
     // In a transaction, a class of another project can query this class too.
-    let transactional = querying(class, &functions, interface_methods(items));
+    let transactional = querying(&readers, &functions, interface_methods(items));
 
     for item in &mut block.items {
         if let ImplItem::Fn(function) = item
@@ -43,6 +49,7 @@ pub(super) fn lend_state(class: &Ident, block: &mut ItemImpl, items: &[SourceIte
             let receiver = function.sig.receiver().filter(|it| it.reference.is_some());
             let mut loans = Loans {
                 class,
+                readers: &readers,
                 querying: if is_atomic { &transactional } else { &local },
                 object: receiver.map(|it| Ident::from(it.self_token)),
                 variables: Vec::new(),
@@ -53,6 +60,24 @@ pub(super) fn lend_state(class: &Ident, block: &mut ItemImpl, items: &[SourceIte
     }
 }
 
+/// Returns the names of the classes whose queries can read objects of `class`: that class, and each
+/// class with a row that includes a row of `class`.
+fn readers_of(class: &Ident, items: &[SourceItem]) -> BTreeSet<String> {
+    let rows = Vec::from_iter(items.iter().filter_map(|source| match &source.item {
+        Item::Struct(item) => Row::parse(item).ok(),
+        _ => None,
+    }));
+    let class_of = |row: &Row| Some(row.class.segments.last()?.ident.to_string());
+    let is_own_row = |name: &str| {
+        let mut named = rows.iter().filter(|row| row.name == name);
+        named.any(|row| class_of(row).is_some_and(|it| *class == it))
+    };
+    let includes_class =
+        |row: &&Row| (row.included_types()).any(|ty| find_name(ty, is_own_row).is_some());
+    let including = rows.iter().filter(includes_class).filter_map(class_of);
+    including.chain([class.to_string()]).collect()
+}
+
 /// A function of the crate, or a method of an interface.
 #[derive(Clone)]
 struct Function {
@@ -61,6 +86,8 @@ struct Function {
     name: String,
     /// It can get a mutable borrow of the struct, so the caller cannot lend the struct.
     borrows_mutably: bool,
+    /// Its return type names a query that has not run yet.
+    returns_query: bool,
     /// Each identifier of its body that precedes arguments, with the identifier before that.
     calls: BTreeSet<(String, String)>,
 }
@@ -76,10 +103,14 @@ impl Function {
             };
             matches!(&**ty, Type::Reference(it) if it.mutability.is_some())
         });
+        let is_query = |name: &str| matches!(name, "Query" | "Groups" | "Object");
+        let returns_query = matches!(&signature.output,
+            ReturnType::Type(_, ty) if find_name(ty, is_query).is_some());
         Self {
             owner,
             name: signature.ident.to_string(),
             borrows_mutably,
+            returns_query,
             calls,
         }
     }
@@ -162,17 +193,20 @@ fn interface_methods(items: &[SourceItem]) -> Vec<Function> {
     methods
 }
 
-/// Adds to `found` the functions that query `class`, and those that lead to a found function.
-fn querying(class: &Ident, functions: &[Function], mut found: Vec<Function>) -> Vec<Function> {
-    let class = class.to_string();
+/// Adds to `found` the functions that query one of `classes`, and those that lead to a found
+/// function.
+fn querying(
+    classes: &BTreeSet<String>,
+    functions: &[Function],
+    mut found: Vec<Function>,
+) -> Vec<Function> {
     let mut rest = Vec::from_iter(functions);
     loop {
         let reaches_query = |function: &&Function| {
             let owner = function.owner.as_deref();
             function.calls.iter().any(|(qualifier, name)| {
-                let is_class =
-                    *qualifier == class || (qualifier == "Self" && owner == Some(&class));
-                (is_class && name == "query")
+                let class = owner.filter(|_| qualifier == "Self").unwrap_or(qualifier);
+                (classes.contains(class) && QUERIES.contains(&name.as_str()))
                     || found.iter().any(|it| it.is_named(qualifier, name, owner))
             })
         };
@@ -186,14 +220,18 @@ fn querying(class: &Ident, functions: &[Function], mut found: Vec<Function>) -> 
 /// What a chain of method calls begins with.
 #[derive(Clone)]
 enum Root {
-    /// A query of the class that has not run yet.
+    /// A query that can read the class, and has not run yet.
     Query,
+    /// The result of a querying helper. It can be a query behind an alias, but also a collection.
+    Helper,
     /// A proxy of the class or interface with this name.
     Proxy(String),
 }
 
 struct Loans<'a> {
     class: &'a Ident,
+    /// See [`readers_of`].
+    readers: &'a BTreeSet<String>,
     querying: &'a [Function],
     /// The variable that refers to the struct.
     object: Option<Ident>,
@@ -227,25 +265,31 @@ impl Loans<'_> {
                 let (_, root) = variables.find(|(name, _)| path.path.is_ident(name))?;
                 root.clone()
             }
-            Expr::MethodCall(call) if !runs_query(call) => {
-                (self.root(&call.receiver)).filter(|root| matches!(root, Root::Query))
-            }
+            Expr::MethodCall(call) => (self.root(&call.receiver))
+                .filter(|root| !matches!(root, Root::Proxy(_)) && !runs_query(root, call)),
             Expr::Call(call) => {
                 let (qualifier, name) = self.callee(&call.func)?;
                 if PROXIES.contains(&name.as_str()) {
                     return Some(Root::Proxy(qualifier));
                 }
-                let is_query = *self.class == qualifier && name == "query";
-                (is_query || self.is_helper(&qualifier, &name)).then_some(Root::Query)
+                if self.readers.contains(&qualifier) && QUERIES.contains(&name.as_str()) {
+                    return Some(Root::Query);
+                }
+                let helper = self.helper(&qualifier, &name)?;
+                Some(if helper.returns_query {
+                    Root::Query
+                } else {
+                    Root::Helper
+                })
             }
             _ => None,
         }
     }
 
-    /// Whether the name means a querying function that can run while the struct is lent.
-    fn is_helper(&self, qualifier: &str, name: &str) -> bool {
+    /// Returns a querying function with this name that can run while the struct is lent.
+    fn helper(&self, qualifier: &str, name: &str) -> Option<&Function> {
         let is_type = qualifier.starts_with(char::is_uppercase);
-        self.querying.iter().any(|it| {
+        self.querying.iter().find(|it| {
             it.is_named(qualifier, name, None)
                 && it.owner.is_some() == is_type
                 && !it.borrows_mutably
@@ -255,18 +299,18 @@ impl Loans<'_> {
     fn can_query(&self, value: &Expr) -> bool {
         match value {
             Expr::Call(call) => (self.callee(&call.func))
-                .is_some_and(|(qualifier, name)| self.is_helper(&qualifier, &name)),
+                .is_some_and(|(qualifier, name)| self.helper(&qualifier, &name).is_some()),
             Expr::MethodCall(call) => {
                 let name = call.method.to_string();
                 match self.root(&call.receiver) {
-                    Some(Root::Query) => runs_query(call),
                     Some(Root::Proxy(owner)) => {
                         (self.querying.iter()).any(|it| it.is_named(&owner, &name, None))
                     }
+                    Some(root) => runs_query(&root, call),
                     None => {
                         matches!((&*call.receiver, &self.object),
                             (Expr::Path(path), Some(object)) if path.path.is_ident(object))
-                            && self.is_helper(&self.class.to_string(), &name)
+                            && self.helper(&self.class.to_string(), &name).is_some()
                     }
                 }
             }
@@ -275,11 +319,14 @@ impl Loans<'_> {
     }
 }
 
-/// Whether the call has the form of `Query::find`, `Query::all` or `Query::count`.
-fn runs_query(call: &ExprMethodCall) -> bool {
-    match call.args.first() {
-        None => call.method == "all" || call.method == "count",
-        Some(limit) => call.method == "find" && !matches!(limit, Expr::Closure(_)),
+/// Whether the call has the form of a method that runs a `Query`, `Groups` or `Object`.
+fn runs_query(root: &Root, call: &ExprMethodCall) -> bool {
+    match (call.method.to_string().as_str(), call.args.first()) {
+        ("all" | "count", None) | ("aggregate", Some(_)) => true,
+        ("find", Some(limit)) => !matches!(limit, Expr::Closure(_)),
+        // Collections have such methods too, and a needless loan can conflict with a borrow.
+        ("first" | "exists" | "row", None) | ("get", Some(_)) => matches!(root, Root::Query),
+        _ => false,
     }
 }
 

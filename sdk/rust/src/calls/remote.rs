@@ -6,6 +6,10 @@ use crate::bindings::odgm::types::ObjectRef;
 use crate::host::objects;
 use crate::state::own_writes;
 
+/// The characters of an id that an error shows. The host truncates a long message, and must find
+/// the problem's detail at its end to report an impossible id as `invalid`.
+const SHOWN_ID_CHARS_MAX: usize = 256;
+
 /// The target of calls that return what their method declares, and otherwise end their caller.
 #[derive(Debug, Clone)]
 pub enum Remote {
@@ -39,7 +43,10 @@ impl<A: Answer> Target<A> for Remote {
         self.call::<A>(method, &payload).unwrap_or_else(|error| {
             error.end_caller(&match self {
                 Self::Object(object) | Self::ObjectAsCaller(object) => {
-                    format!("{}/{}.{method}", object.class, object.id)
+                    format!(
+                        "{}/{:.SHOWN_ID_CHARS_MAX$}.{method}",
+                        object.class, object.id
+                    )
                 }
                 Self::Functions(class) => format!("{class}.{method}"),
             })

@@ -36,13 +36,23 @@ const SHARE_COMPILED_CODE: &str = r#"share_compiled_code() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn shop_works_as_printed() {
+    check_rust_example("guest-examples/shop");
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn conduit_works_as_printed() {
+    check_rust_example("guest-examples/conduit");
+}
+
+fn check_rust_example(folder: &str) {
     // The session has no network.
     let fetched = Command::new("cargo")
         .args(["fetch", "--quiet", "--locked"])
-        .current_dir(root().join("guest-examples/shop"))
+        .current_dir(root().join(folder))
         .status();
     assert!(fetched.unwrap().success());
-    check_page("guest-examples/shop/README.md", Network::Isolated);
+    check_page(&format!("{folder}/README.md"), Network::Isolated);
 }
 
 /// The network of a session.

@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test lint fmt dist bench bench-compare docs cli-reference fixture formats deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test lint fmt dist bench bench-compare bench-conduit docs cli-reference fixture formats deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -20,6 +20,7 @@ help:
 	@echo 'make guests         build the guest examples into target/guests/'
 	@echo 'make bench          print the processor time of each stage of a call, beside the least that it can be'
 	@echo 'make bench-compare  compare oprc with etcd, workerd, Restate, Rivet and PostgreSQL, if they are installed'
+	@echo 'make bench-conduit  compare the queries of the example conduit with PostgreSQL (ARGS=20000 users)'
 	@echo 'make lint           check the format, lints and types of all languages'
 	@echo 'make fmt            format all languages'
 	@echo 'make docs           build the documentation site, with the API references of the SDKs, in target/site'
@@ -86,6 +87,10 @@ bench: ARGS = ladder
 bench bench-compare: setup guests
 	@scripts/build --config scripts/optimised.toml --bin floor --bin oprc-bench
 	@tests/bench/compare $(ARGS)
+
+bench-conduit: setup
+	@scripts/build --config scripts/optimised.toml
+	@tests/bench/conduit/run $(ARGS)
 
 docs:
 	@scripts/docs

@@ -130,6 +130,8 @@ fn run_for_test<T>(class: &str, id: Option<&str>, body: impl FnOnce() -> T) -> T
 /// field's computed initial value. All classes need that, because a query can include others.
 pub(super) fn prepare_query(class: &str) {
     find_class(class);
+    // Outside of `with`, because the `Default` of a class can read the clock of the test.
+    let computed = &*COMPUTED_FIELDS;
     let incomplete: Vec<_> = with(|world| {
         let now = world.now();
         let is_incomplete = |((class, id), object): &(&(String, String), &Object)| {
@@ -137,7 +139,7 @@ pub(super) fn prepare_query(class: &str) {
                 |key: &String| !object.fields.contains_key(key) || object.has_expired(key, now);
             let is_own = |run: &Run| run.class == *class && run.id.as_ref() == Some(id);
             object.exists
-                && COMPUTED_FIELDS[class.as_str()].iter().any(lacks)
+                && computed[class.as_str()].iter().any(lacks)
                 && !world.runs.iter().any(is_own)
         };
         let objects = world.objects.iter().filter(is_incomplete);

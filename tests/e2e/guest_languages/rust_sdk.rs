@@ -18,6 +18,9 @@ const ADD_VALUE_CRATES: &str = "cargo add schemars -F chrono04,rust_decimal1,uui
     cargo add --no-default-features -F serde uuid@1 && \
     cargo add serde_json@1";
 
+/// Adds what the handler of `declared/src/echo.rs` uses.
+const ADD_HTTP: &str = "cargo add http@1 && cargo add oprc-sdk --path vendor/oprc-sdk -F http";
+
 /// Creates a project in a folder of this name. A fixed path lets Cargo reuse its work.
 fn new_project(name: &str) -> PathBuf {
     Language::Rust.new_project(&empty_folder(name))
@@ -40,12 +43,14 @@ fn rust_project_passes_its_tests() {
     copy(&sources("declared"), &folder).unwrap();
     link_guests(&folder.join("tests"));
     shell(&folder, ADD_VALUE_CRATES);
+    shell(&folder, ADD_HTTP);
 
     let project = Project::at(&folder);
     build_rust(&project);
     let output = project.cargo(&["test", "--workspace"]);
     assert_passed(&output, "users_reserve_and_substitute::on_a_server");
     assert_passed(&output, "floats_keep_their_bits");
+    assert_passed(&output, "threads_have_their_own_objects");
 }
 
 /// Gives the tests of the kit their other projects.

@@ -123,6 +123,17 @@ impl Booking {
         count_of(show)
     }
 
+    #[readonly]
+    pub fn count_notes(note: &str) -> u64 {
+        let has_note = Self::FIELDS.note.eq(note);
+        Self::query().filter(has_note).scan().count()
+    }
+
+    #[readonly]
+    pub fn count_without_index(seats: u32) -> u64 {
+        Self::query().filter(Self::FIELDS.seats.eq(&seats)).count()
+    }
+
     /// Returns the ids at once, and in pages of one.
     #[readonly]
     pub fn ids(show: &str) -> [Vec<String>; 2] {

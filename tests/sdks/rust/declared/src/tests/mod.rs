@@ -1,9 +1,12 @@
 mod agreement;
+mod handlers;
 mod kit;
+mod operators;
 mod queries;
 mod server;
 mod stored_values;
 mod unit;
+mod unit_queries;
 mod values;
 
 use std::fmt::Debug;

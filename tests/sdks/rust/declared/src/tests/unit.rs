@@ -33,12 +33,6 @@ fn plain_struct_has_no_timers() {
 }
 
 #[test]
-#[should_panic(expected = "a unit test cannot query the objects of Item")]
-fn query_is_refused_also_behind_a_checked_call() {
-    let _ = Item::try_functions().low_stock(5);
-}
-
-#[test]
 #[should_panic(expected = "cannot call Elsewhere, which is no class of this crate")]
 fn class_of_another_project_is_refused() {
     let _ = Elsewhere::try_at("a").ping();

@@ -57,8 +57,8 @@ pub enum DependencyKind {
     Connections = 2,
     /// Those of any object that then has a value in the field with this path, or in its list.
     Value = 3,
-    /// Those that overwrite or delete the field with this key. For the empty key, those that can do
-    /// so to any field without naming it.
+    /// Those that write or delete the field with this key in an existing object. For the empty key,
+    /// those that can do so to any field without naming it.
     LostValue = 4,
     /// Those that create or delete the object with this id, or change one of its fields with a key
     /// from `term` to before `end`.
@@ -69,6 +69,10 @@ pub enum DependencyKind {
     /// Those of any object that a search for `term` in the field with this path then finds. `end`
     /// has the search as it was typed, for an index with rules. `Feature::WordSearch`.
     Words = 7,
+    /// Those of any object that has a value in the field with this path, or in its list, before or
+    /// after the commit. `term` is the hash of the value, in hexadecimal: see
+    /// [`crate::wire::LostValues`]. `Feature::QueryOperators`.
+    HeldValue = 8,
 }
 
 /// A read that a leader remembers for its session. `Feature::ReadSessions`.

@@ -163,7 +163,7 @@ impl Hub {
     }
 
     /// Notifies `signal` of each event that touches `dependency`, and of the end of the hub.
-    pub(super) fn watch(&self, dependency: &Dependency, signal: &Arc<Signal>) {
+    pub(super) fn watch(&self, dependency: &Arc<Dependency>, signal: &Arc<Signal>) {
         let mut state = self.state.lock();
         state.watchers.add(dependency, signal);
         if state.ended.is_some() {

@@ -29,8 +29,14 @@ pub(crate) struct Watch {
 
 /// A dependency in its hub, until this is dropped.
 struct Entry {
-    dependency: Dependency,
+    dependency: Arc<Dependency>,
     signal: Arc<Signal>,
+    source: Arc<Source>,
+}
+
+/// The partitions of a hub whose commits can touch a dependency. The dependencies on the values of
+/// one query share a source.
+struct Source {
     lease: Arc<HubLease>,
     partitions: Vec<PartitionId>,
 }
@@ -75,47 +81,26 @@ impl Watch {
         let _obsolete: Vec<_> = self
             .entries
             .extract_if(.., |entry| {
-                entry.lease.hub.ended().is_some() || !missing.remove(&entry.dependency)
+                entry.source.lease.hub.ended().is_some() || !missing.remove(&*entry.dependency)
             })
             .collect();
+        // The dependencies are sorted, so those with the same source follow each other.
+        let mut previous: Option<(&Dependency, Arc<Source>)> = None;
         for dependency in missing {
-            self.add(context, hubs, view, dependency).await?;
+            let source = match previous.take() {
+                Some((other, source)) if has_same_subject(dependency, other) => Some(source),
+                _ => Source::open(context, hubs, view, dependency).await?,
+            };
+            let Some(source) = source else { continue };
+            previous = Some((dependency, source.clone()));
+            let dependency = Arc::new(dependency.clone());
+            source.lease.hub.watch(&dependency, &self.signal);
+            self.entries.push(Entry {
+                dependency,
+                signal: self.signal.clone(),
+                source,
+            });
         }
-        Ok(())
-    }
-
-    async fn add(
-        &mut self,
-        context: &Context,
-        hubs: &Hubs,
-        view: &CatalogView,
-        dependency: &Dependency,
-    ) -> Result<()> {
-        let Some(deployed) = view.class(&dependency.class) else {
-            return Ok(());
-        };
-        let class = ClassName::parse(&dependency.class)?;
-        let subject = &dependency.subject;
-        let (object, kind) = match dependency.kind() {
-            DependencyKind::Object | DependencyKind::Fields | DependencyKind::Connections => {
-                (Some(ObjectId::parse(subject)?), EventContent::Changes)
-            }
-            DependencyKind::Class | DependencyKind::LostValue => (None, EventContent::Changes),
-            DependencyKind::Value | DependencyKind::Values | DependencyKind::Words => {
-                (None, EventContent::Field(subject.clone()))
-            }
-        };
-
-        let object = object.as_ref();
-        let (lease, partitions) =
-            open_hub(context, hubs, view, deployed, &class, object, kind).await?;
-        lease.hub.watch(dependency, &self.signal);
-        self.entries.push(Entry {
-            dependency: dependency.clone(),
-            signal: self.signal.clone(),
-            lease,
-            partitions,
-        });
         Ok(())
     }
 
@@ -136,10 +121,11 @@ impl Watch {
     pub(crate) fn period(&self) -> Period {
         let mut known = BTreeSet::new();
         let mut sources = Vec::new();
-        for Entry {
-            lease, partitions, ..
-        } in &self.entries
-        {
+        let runs = self
+            .entries
+            .chunk_by(|one, next| Arc::ptr_eq(&one.source, &next.source));
+        for entries in runs {
+            let Source { lease, partitions } = &*entries[0].source;
             let is_new = |partition: &&PartitionId| known.insert((Arc::as_ptr(lease), **partition));
             sources.extend(
                 partitions
@@ -153,6 +139,42 @@ impl Watch {
             sources: sources.into(),
         }
     }
+}
+
+impl Source {
+    /// Opens the hub of a dependency. Returns `None` if `view` lacks its class.
+    async fn open(
+        context: &Context,
+        hubs: &Hubs,
+        view: &CatalogView,
+        dependency: &Dependency,
+    ) -> Result<Option<Arc<Self>>> {
+        let Some(deployed) = view.class(&dependency.class) else {
+            return Ok(None);
+        };
+        let class = ClassName::parse(&dependency.class)?;
+        let subject = &dependency.subject;
+        let (object, kind) = match dependency.kind() {
+            DependencyKind::Object | DependencyKind::Fields | DependencyKind::Connections => {
+                (Some(ObjectId::parse(subject)?), EventContent::Changes)
+            }
+            DependencyKind::Class | DependencyKind::LostValue => (None, EventContent::Changes),
+            DependencyKind::Value
+            | DependencyKind::HeldValue
+            | DependencyKind::Values
+            | DependencyKind::Words => (None, EventContent::Field(subject.clone())),
+        };
+
+        let object = object.as_ref();
+        let (lease, partitions) =
+            open_hub(context, hubs, view, deployed, &class, object, kind).await?;
+        Ok(Some(Arc::new(Self { lease, partitions })))
+    }
+}
+
+/// Whether two dependencies differ only in their values or ranges.
+fn has_same_subject(one: &Dependency, other: &Dependency) -> bool {
+    (one.kind, &one.subject, &one.class) == (other.kind, &other.subject, &other.class)
 }
 
 impl Drop for Watch {
@@ -203,6 +225,7 @@ impl Period {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.lease.hub.unwatch(&self.dependency, &self.signal);
+        let hub = &self.source.lease.hub;
+        hub.unwatch(&self.dependency, &self.signal);
     }
 }

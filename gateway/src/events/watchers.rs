@@ -36,7 +36,7 @@ impl Outdated {
 pub(super) type Signal = Mutex<Arc<Outdated>>;
 
 /// The signals of each dependency, by their addresses.
-type Signals = HashMap<Dependency, HashMap<usize, Arc<Signal>>>;
+type Signals = HashMap<Arc<Dependency>, HashMap<usize, Arc<Signal>>>;
 
 #[derive(Default)]
 pub(super) struct Watchers {
@@ -57,7 +57,7 @@ fn group_of(dependency: &Dependency) -> &str {
 }
 
 impl Watchers {
-    pub(super) fn add(&mut self, dependency: &Dependency, signal: &Arc<Signal>) {
+    pub(super) fn add(&mut self, dependency: &Arc<Dependency>, signal: &Arc<Signal>) {
         let group = self.groups.entry(group_of(dependency).to_owned());
         let signals = group.or_default().entry(dependency.clone()).or_default();
         signals.insert(Arc::as_ptr(signal).addr(), signal.clone());
@@ -107,7 +107,11 @@ impl Watchers {
                 }
                 Some(_) if event.action() == ObjectAction::None => {}
                 Some((_, values)) if !values.omitted.is_empty() => return self.wake_all(),
+                Some((path, _)) if event.action() == ObjectAction::Delete => {
+                    self.wake_for_lost_values(class, path, event);
+                }
                 Some((path, values)) => {
+                    self.wake_for_lost_values(class, path, event);
                     let value = values.fields.first().map_or(&b"null"[..], |it| &it.value);
                     self.wake(&Dependency::of_value(class, path, value), event);
                     let pointer = IndexField::parse(path).pointer();
@@ -119,6 +123,13 @@ impl Watchers {
                     });
                 }
             }
+        }
+    }
+
+    fn wake_for_lost_values(&self, class: &ClassName, path: &str, event: &Event) {
+        match Dependency::of_lost_values(class, path, event) {
+            Some(lost) => self.wake(&lost, event),
+            None => self.wake_ranges("", event, |it| it.kind() == DependencyKind::HeldValue),
         }
     }
 

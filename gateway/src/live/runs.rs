@@ -469,12 +469,7 @@ impl Runs {
             self.dependencies.narrow_to(read);
             self.replace_watch().await;
         } else {
-            // The next run can have yet another range, for example one that begins at its time.
-            let missed = read.iter().filter(|one| !self.dependencies.covers(one));
-            let wide: Vec<_> = missed
-                .map(|one| one.widened().unwrap_or(one.clone()))
-                .collect();
-            self.dependencies.extend(wide);
+            self.dependencies.widen_to(read);
             self.watch.touch();
         }
     }

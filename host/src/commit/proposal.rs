@@ -95,6 +95,8 @@ pub(crate) fn commit_of(snapshot: &TurnSnapshot, write_set: WriteSet, invocation
     let lists_expiries = keys.any(|key| is_time_record(key))
         && (snapshot.location.catalog().version()).has(Feature::ExpiringReads);
     let has_feature = |feature| snapshot.location.catalog().version().has(feature);
+    let has_indexes = (snapshot.location.catalog().class(snapshot.class.as_str()))
+        .is_some_and(|class| !class.settings.indexes.is_empty());
     Commit {
         term: snapshot.term,
         class: snapshot.location.class,
@@ -114,6 +116,7 @@ pub(crate) fn commit_of(snapshot: &TurnSnapshot, write_set: WriteSet, invocation
         emitted: write_set.events,
         lock_change: write_set.lock_change,
         lists_expiries,
+        lists_lost_values: has_indexes && has_feature(Feature::QueryOperators),
         ..Commit::default()
     }
     .with_messages(write_set.messages)

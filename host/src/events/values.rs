@@ -8,6 +8,7 @@ use bytes::Bytes;
 use oprc_odgm::{Partition, bytes_read};
 use oprc_types::error::Problem;
 use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::indexes::IndexField;
 use oprc_types::limits::{EVENT_PAGE_BYTES_MAX, EVENT_VALUES_BYTES_MAX, MIB};
 use oprc_types::wire::{Event, EventPage, EventValues, Field, FieldChange, ReadEvents};
 use prost::Message as _;
@@ -38,8 +39,9 @@ pub(super) fn add_values(
         }
         event.values = Some(values);
         if !read.values {
-            event.changes = Vec::new();
-            event.unlisted = 0;
+            event.changes.retain(|change| change.key == read.field);
+            let is_requested = |path: &str| IndexField::ascending(path).key() == read.field;
+            event.lost_values.retain(|lost| is_requested(&lost.path));
             event.emitted = Vec::new();
             event.to_connections = Vec::new();
         }

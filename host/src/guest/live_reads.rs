@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use oprc_types::catalog::CatalogView;
-use oprc_types::dependencies::{Dependencies, first_of_order};
+use oprc_types::dependencies::{Dependencies, QueryRead, first_of_order};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
-use oprc_types::indexes::{IndexField, QueryRequest};
+use oprc_types::indexes::{IndexField, QueryOutput};
 use oprc_types::limits::QUERY_FIELDS_MAX;
 use oprc_types::read_set::{Dependency, ReadSet};
-use oprc_types::wire::{Invoke, Invoked, Tag};
+use oprc_types::wire::{Condition, Invoke, Invoked, Tag};
 use oprc_wasm::ObjectRead;
 use oprc_wasm::journal::{Answer, ClockUse};
 use parking_lot::Mutex;
@@ -60,12 +60,15 @@ impl LiveReads {
                 vec![Dependency::on_field(class, id.as_str(), key.as_str())]
             }
             ObjectRead::List(_) => vec![Dependency::on_class(class.as_str())],
-            ObjectRead::Query(QueryRequest { query, .. }) => {
-                let deployed = catalog.class(class.as_str());
-                let rule_of =
-                    |path: &str| deployed.map(|it| it.field_rule(path)).unwrap_or_default();
-                let (conditions, page) = (&query.conditions, page.as_deref());
-                Dependency::of_query(class, conditions, &query.order, page, rule_of)
+            ObjectRead::Query(request) => {
+                let read = QueryRead {
+                    class,
+                    deployed: catalog.class(class.as_str()),
+                    active: catalog.version(),
+                    request,
+                    page: page.as_deref(),
+                };
+                read.dependencies()
             }
         };
         self.dependencies.lock().extend(dependencies);
@@ -111,12 +114,21 @@ impl LiveReads {
 /// Lets a query return the first field of its order, which tells where its page ends. Returns the
 /// key of that field if the guest has not asked for it.
 fn request_order_field(read: &mut ObjectRead) -> Option<String> {
-    let ObjectRead::Query(QueryRequest { query, .. }) = read else {
+    let ObjectRead::Query(request) = read else {
         return None;
     };
+    let query = &mut request.query;
+    let is_page = matches!(
+        request.output,
+        QueryOutput::Page(_) | QueryOutput::Objects(_)
+    );
+    if !is_page || query.ids.is_some() {
+        return None;
+    }
     let (path, _) = first_of_order(&query.order)?;
     let key = IndexField::parse(path).key().to_owned();
-    let has_equality = (query.conditions.iter()).any(|it| it.operator().selects_one_value());
+    let mut operators = query.conditions.iter().map(Condition::operator);
+    let has_equality = operators.any(|it| it.selects_one_value() || it.has_alternatives());
     if has_equality || query.fields.contains(&key) || query.fields.len() >= QUERY_FIELDS_MAX {
         return None;
     }

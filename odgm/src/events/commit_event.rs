@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use oprc_types::limits::{EVENT_CHANGES_MAX, MIB};
-use oprc_types::wire::{Event, FieldAction, FieldWrite, ObjectAction, Tag};
+use oprc_types::wire::{Event, FieldAction, FieldWrite, LostValues, ObjectAction, Tag};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, int32, message, string};
 
@@ -19,7 +19,6 @@ pub(crate) const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
 const USUAL_EVENT_BYTES: usize = 128;
 
 /// A commit that takes effect.
-#[derive(Clone, Copy)]
 pub(crate) struct AppliedCommit<'a> {
     pub(crate) commit: &'a Commit,
     pub(crate) change: Change,
@@ -32,6 +31,8 @@ pub(crate) struct AppliedCommit<'a> {
     pub(crate) connections_changed: bool,
     /// The entries of the collections that it clears. The event only counts them.
     pub(crate) cleared_entries: u64,
+    /// See [`Event::lost_values`].
+    pub(crate) lost_values: Vec<LostValues>,
 }
 
 /// Creates the event of a commit; `None` if the commit neither changed the object nor emitted
@@ -53,6 +54,7 @@ pub(crate) fn commit_event(
         erases,
         connections_changed,
         cleared_entries,
+        lost_values,
     } = applied;
     // Even if the object does not exist, an erasure needs an event for its bookmark, and
     // connections need one for their end.
@@ -105,6 +107,7 @@ pub(crate) fn commit_event(
         tag: event_tag(before, after),
         action: action as i32,
         unlisted,
+        lost_values,
         ..Event::default()
     };
     rest.encode_raw(&mut encoded);

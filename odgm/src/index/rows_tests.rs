@@ -12,6 +12,7 @@ use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
 use super::keys::{MAIN_SECTION, push_field};
+use super::lost_values::{LOST_VALUES_MAX, lost_values};
 use super::rows::{ObjectWrite, index_work, write_index_rows};
 use super::values::ROW_OVERHEAD_BYTES;
 use crate::error::OdgmError;
@@ -252,6 +253,58 @@ fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
         ROWS + long_lists + 20 * INDEXED_VALUE_BYTES_MAX,
         "it is read, and not parsed"
     );
+}
+
+/// Each path that the event of a write lists, with the number of its lost values.
+fn lost_by(model: &Model, change: Change, writes: &[(&str, Option<&str>)]) -> Vec<String> {
+    let write = commit("a", model.tag("a"), change, writes);
+    let head = model.head(ClassId(1), "a").unwrap().unwrap();
+    let lost = lost_values(model, ObjectWrite::of(&write), head).unwrap();
+    let listed = lost
+        .iter()
+        .map(|it| format!("{} {}", it.path, it.hashes.len()));
+    listed.collect()
+}
+
+#[test]
+fn event_lists_the_values_that_indexed_fields_lose() {
+    let mut model = indexed();
+    let fields = [("x", Some("1")), ("y", Some("[1, 2, 3]"))];
+    model.apply(&[commit("a", Tag::default(), Change::Merge, &fields)], 1);
+    let merged = |model: &Model, key, value| lost_by(model, Change::Merge, &[(key, Some(value))]);
+    assert!(merged(&model, "z", "1").is_empty());
+    assert_eq!(merged(&model, "x", "1.0"), ["x 0"]);
+    assert_eq!(merged(&model, "y", "[3, 4]"), ["y 2"]);
+    assert_eq!(
+        lost_by(&model, Change::Replace, &fields[..1]),
+        ["x 0", "y 3"]
+    );
+    assert_eq!(lost_by(&model, Change::Delete, &[]), ["x 1", "y 3"]);
+
+    // A query may have seen a field with an expiry as missing.
+    let time = crate::time_record("x", None).key;
+    let expiry = commit(
+        "a",
+        model.tag("a"),
+        Change::Merge,
+        &[(&time, Some("12345678"))],
+    );
+    model.apply(&[expiry], 2);
+    assert_eq!(lost_by(&model, Change::Delete, &[]), ["x 2", "y 3"]);
+}
+
+#[test]
+fn event_omits_fields_whose_lost_values_are_unknown_or_too_many() {
+    let mut model = indexed();
+    let many = format!("{:?}", (0..=LOST_VALUES_MAX).collect::<Vec<_>>());
+    let fields = [("x", Some("1")), ("y", Some(many.as_str()))];
+    model.apply(&[commit("a", Tag::default(), Change::Merge, &fields)], 1);
+    assert_eq!(lost_by(&model, Change::Delete, &[]), ["x 1"]);
+
+    Arc::make_mut(&mut model.indexes).items[1]
+        .definition
+        .state_version = 2;
+    assert!(lost_by(&model, Change::Delete, &[]).is_empty());
 }
 
 proptest! {

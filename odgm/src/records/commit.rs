@@ -81,6 +81,10 @@ pub struct Commit {
     /// authorization leases need that to learn of an earlier end. `Feature::ExpiringReads`.
     #[prost(bool, tag = "70")]
     pub lists_expiries: bool,
+    /// The event lists the values that the commit removes from indexed fields.
+    /// `Feature::QueryOperators`.
+    #[prost(bool, tag = "71")]
+    pub lists_lost_values: bool,
     /// The commit cancels the asynchronous call `invocation`.
     #[prost(bool, tag = "27")]
     pub cancels_invocation: bool,

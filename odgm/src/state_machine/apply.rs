@@ -28,7 +28,8 @@ use super::state_write::StateWrite;
 use crate::error::OdgmError;
 use crate::events::{AppliedCommit, StoredEvent, commit_event};
 use crate::idempotency::erase_outcomes;
-use crate::index::rows::write_index_rows;
+use crate::index::lost_values::lost_values;
+use crate::index::rows::{ObjectWrite, write_index_rows};
 use crate::locks::{ObjectLocks, apply_lock, check_lock};
 use crate::messaging;
 use crate::messaging::MessageTransaction;
@@ -85,6 +86,13 @@ pub(super) fn apply_to<'a>(
     let bytes = sizes.object_bytes;
     let after = after.map(|head| Head { bytes, ..head });
 
+    // An erasure hides the earlier events of its object, and with them the values that they list.
+    let lost = match before {
+        Some(before) if commit.lists_lost_values && change != Change::Keep && !erases => {
+            lost_values(state, ObjectWrite::of(commit), before)?
+        }
+        _ => Vec::new(),
+    };
     let event = commit_event(
         AppliedCommit {
             commit,
@@ -94,6 +102,7 @@ pub(super) fn apply_to<'a>(
             erases,
             connections_changed,
             cleared_entries: sizes.cleared_entries,
+            lost_values: lost,
         },
         old_values_bytes,
         |field_generation, key| {

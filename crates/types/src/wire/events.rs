@@ -53,6 +53,23 @@ pub struct Event {
     /// and only the readers of the group get it.
     #[prost(message, optional, tag = "13")]
     pub group_end: Option<GroupEnd>,
+    /// The values that the commit has removed from indexed fields, for the queries of live methods.
+    /// No stream of events shows them. A changed field without an item here may have lost any
+    /// value. `Feature::QueryOperators`.
+    #[prost(message, repeated, tag = "17")]
+    pub lost_values: Vec<LostValues>,
+}
+
+/// All values or list elements that an object had at one path before a commit, and has no longer.
+/// `Feature::QueryOperators`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct LostValues {
+    /// The field, in the form of [`crate::indexes::IndexField::path`].
+    #[prost(string, tag = "1")]
+    pub path: String,
+    /// The result of [`crate::dependencies::lost_hashes`]. Empty if the object has lost no value.
+    #[prost(fixed32, repeated, tag = "2")]
+    pub hashes: Vec<u32>,
 }
 
 impl Event {
@@ -200,8 +217,8 @@ pub struct ReadEvents {
     /// Add [`Event::values`].
     #[prost(bool, tag = "8")]
     pub values: bool,
-    /// If it is not empty, the events contain only which objects changed, and in [`Event::values`]
-    /// the field with this key.
+    /// If it is not empty, the events contain only which objects changed, and what concerns the
+    /// field with this key: its change, its lost values, and in [`Event::values`] its value.
     #[prost(string, tag = "15")]
     pub field: String,
 }

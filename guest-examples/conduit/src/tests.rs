@@ -141,7 +141,7 @@ fn readers_follow_mark_and_comment_but_only_authors_change() {
     let edit = json!({ "article": { "tagList": tags } });
     bob.send(&format!("PUT {path}"), edit.clone(), 403);
     ann.send(&format!("PUT {path}"), edit, 422);
-    VISITOR.call(&format!("GET /articles?tag={}", "x".repeat(5_000)), 422);
+    VISITOR.call(&format!("GET /articles?tag={}", "x".repeat(41)), 422);
 
     bob.call(&format!("DELETE {path}"), 403);
     ann.call(&format!("DELETE {path}"), 204);

@@ -19,19 +19,19 @@ embedded!(
     socket_has_more_subscriptions_than_calls
 );
 
-async fn runs(app: &App, method: &str) -> u64 {
+pub(super) async fn runs(app: &App, method: &str) -> u64 {
     let metrics = Metrics::of(&app.root).await;
     metrics.sum("oprc_gateway_calls_total", &[("method", method)])
 }
 
-async fn socket_of(app: &App, user: &str) -> Socket {
+pub(super) async fn socket_of(app: &App, user: &str) -> Socket {
     let bearer = format!("Bearer {}", app.token(user));
     let headers = [("authorization", bearer.as_str())];
     Socket::try_open(&app.root, &headers).await.unwrap()
 }
 
 /// Waits until the live methods of a socket are up to date. Returns their messages until then.
-async fn sync(socket: &mut Socket) -> Vec<Value> {
+pub(super) async fn sync(socket: &mut Socket) -> Vec<Value> {
     socket.send(&json!({ "id": "sync", "sync": true })).await;
     let mut messages = Vec::new();
     loop {

@@ -17,6 +17,7 @@ mod live_benchmark;
 mod live_crowds;
 mod live_faults;
 mod live_methods;
+mod live_queries;
 mod messages;
 mod nested_calls;
 mod plain_components;

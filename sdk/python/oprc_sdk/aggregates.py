@@ -213,15 +213,12 @@ def _stored(codecs: list[Codec], tree: Any) -> Any:
     """Converts a key, a minimum or a maximum. The key of a list is one of its elements."""
     if not codecs:
         return from_json(json_text.write(tree))
-    for codec in codecs:
-        with suppress(ValueMismatch):
-            return codec.decode(tree)
-        for branch in branches_of(codec):
-            if isinstance(branch, FlagsCodec):
-                return branch.decode([tree])
-            for element in _elements(branch):
-                with suppress(ValueMismatch):
-                    return element.decode(tree)
+    elements = [it for codec in codecs for branch in branches_of(codec) for it in _elements(branch)]
+    for codec in (*codecs, *elements):
+        # A value of a union can arrive without its tag, because the host compares only the value.
+        for reader in (codec, *branches_of(codec)):
+            with suppress(ValueMismatch):
+                return reader.decode([tree] if isinstance(reader, FlagsCodec) else tree)
     raise codecs[0].mismatch(tree)
 
 

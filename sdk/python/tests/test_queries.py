@@ -1,7 +1,7 @@
 import json
 import unittest
 from dataclasses import dataclass, field
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum, Flag
 from types import SimpleNamespace
@@ -32,7 +32,7 @@ class Right(Flag):
 
 @dataclass
 class Delivery:
-    day: date
+    day: date | datetime
     fee: Decimal
 
 

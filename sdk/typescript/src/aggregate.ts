@@ -217,7 +217,9 @@ function readerOf(
   // The key of a list is one of its elements.
   const lists = member === "key" ? branches.filter(({ type }) => type === "array") : [];
   const elements = lists.flatMap((list) => [...(list.prefixItems ?? []), list.items ?? ANY]);
-  return (json) => decodeAsOneOf(model, [...types, ...elements], json);
+  // A value of a union can arrive without its tag, because the host compares only the value.
+  const candidates = [...types, ...elements].flatMap((type) => [type, ...branchesOf(model, type)]);
+  return (json) => decodeAsOneOf(model, candidates, json);
 }
 
 function sumReader(branches: Schema[]): Reader {

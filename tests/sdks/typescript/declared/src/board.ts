@@ -1,4 +1,4 @@
-import { CallError, count, find, remote } from "oprc-sdk";
+import { aggregate, CallError, count, exists, find, findById, remote, type Query } from "oprc-sdk";
 
 export class Board {
   members = new Set<string>();
@@ -8,11 +8,15 @@ export class Board {
   seats = 14;
   notes = "";
   origin = { serial: Math.random() };
+  planned: Date | null = null;
+  parent: string | null = null;
+  related: string[] = [];
 
   plan(members: string[], budget: bigint, due: Date) {
     this.members = new Set(members);
     this.budget = budget;
     this.due = due;
+    this.planned = due;
   }
 
   rename(slug: string) {
@@ -83,5 +87,81 @@ export class Board {
   /** @readonly */
   countDue(due: string) {
     return count(Board, { where: { due } });
+  }
+
+  /** @readonly */
+  feed(users: string[], offset: number) {
+    const query = {
+      where: { members: { hasAny: users } },
+      filter: { $or: [{ slug: null }, { $not: { slug: { in: ["hidden"] } } }] },
+      order: { budget: "desc" },
+      offset,
+      limit: 2,
+    } satisfies Query<Board>;
+    return { total: count(Board, query), ids: find(Board, query).items.map(({ id }) => id) };
+  }
+
+  /** @readonly */
+  withSlugs(slugs: string[]) {
+    return find(Board, { where: { slug: { in: slugs } }, fields: ["slug"] });
+  }
+
+  /** Stores the references, and returns what a query of this board includes. */
+  link(id: string, parent: string, related: string[]) {
+    this.parent = parent;
+    this.related = related;
+    const include = {
+      parent: { class: Board, fields: ["budget"] },
+      related: { class: "Board", fields: ["due"] },
+    } as const;
+    const { included } = findById(Board, id, { include })!;
+    return {
+      budget: included.parent?.fields.budget ?? null,
+      dated: included.related
+        .filter(({ fields }) => fields.due instanceof Date)
+        .map((board) => board.id),
+    };
+  }
+
+  /** @readonly */
+  lookUp(id: string) {
+    const found = findById(Board, id, { fields: ["budget"] });
+    return { exists: exists(Board, id), budget: found?.fields.budget ?? null };
+  }
+
+  /** Stores the seats first, so that the groups have an uncommitted write. */
+  totals(ids: string[], seats: number) {
+    this.seats = seats;
+    return aggregate(
+      Board,
+      { ids },
+      {
+        groupBy: ["members", "planned"],
+        sum: ["budget", "seats"],
+        avg: ["seats"],
+        max: ["budget"],
+        order: { "count()": "desc" },
+        limit: 1,
+      },
+    );
+  }
+
+  /**
+   * Returns the code of the error.
+   *
+   * @function
+   */
+  static tryReach(id: string) {
+    try {
+      Board.reach(id);
+      return "ok";
+    } catch (error) {
+      return (error as CallError).code;
+    }
+  }
+
+  /** @function */
+  static reach(id: string) {
+    remote<Board>("Board", id).lookUp(id);
   }
 }

@@ -301,6 +301,7 @@ test.each([
   ["remote", false],
   ["count", true],
   ["find", true],
+  ["aggregate", true],
 ])("the component of a project that uses %s imports run-query: %s", async (name, queries) => {
   expect(await bundle(`export { ${name} } from "oprc-sdk";`, [])).toMatchObject({ queries });
 });

@@ -114,6 +114,7 @@ test("queries take values, and are checked against the state", async () => {
   await expect(board().countDue("never")).rejects.toThrow(
     '[[class.index]]\nname = "by-due"\nfields = ["due"]',
   );
+  await expect(board().countDue("never")).rejects.toMatchObject({ code: "missing-index" });
   await expect(board().countEqual("member", "ann")).rejects.toThrow('no field "member"');
   await expect(board().countEqual("members", "ann")).rejects.toThrow("members is a list");
 });
@@ -127,6 +128,51 @@ test("a query sees the method's own writes, and returns all matches", async () =
   expect([total, lengths.length]).toEqual([102, 102]);
   expect(await board().pageSizes("eve", 40)).toEqual([40, 40, 22]);
   await expect(board().pageSizes("eve", 0)).rejects.toMatchObject({ code: "invalid" });
+});
+
+test("queries have alternatives, filters, offsets, includes and aggregates", async () => {
+  const board = (id: string) => server.object<Board>("Board", id);
+  const large = 2n ** 70n;
+  await board("f1").plan(["fay", "gus"], large + 1n, at);
+  await board("f2").plan(["gus"], large + 2n, at);
+  await board("f3").plan(["fay"], large + 3n, at);
+  await board("f4").plan(["fay"], large + 4n, at);
+  await board("f3").rename("hidden");
+
+  expect(await board("f1").feed(["fay", "gus"], 1)).toEqual({ total: 3, ids: ["f2", "f1"] });
+  const { items } = await board("f1").withSlugs(["hidden", "unused"]);
+  expect(items).toEqual([{ id: "f3", version: 2, fields: { slug: "hidden" } }]);
+
+  const linked = await board("f1").link("f1", "f2", ["f4", "none", "f3"]);
+  expect(linked).toEqual({ budget: large + 2n, dated: ["f4", "f3"] });
+  expect(await board("f1").link("f1", "none", [])).toEqual({ budget: null, dated: [] });
+
+  expect(await board("f1").totals(["f1", "f2", "f3", "f4"], 0.5)).toEqual([
+    {
+      key: { members: "fay", planned: at },
+      count: 3,
+      sum: { budget: 3n * large + 8n, seats: 28.5 },
+      avg: { seats: 9.5 },
+      max: { budget: large + 4n },
+    },
+  ]);
+  await expect(board("f1").totals(["f1", "f3"], 2 ** 53 - 1)).rejects.toThrow("would round");
+});
+
+test("an impossible id names no object, and a call of it can be caught", async () => {
+  const board = server.object<Board>("Board", "known");
+  const functions = server.functions<typeof Board>("Board");
+  await board.plan([], 7n, at);
+  expect(await board.lookUp("known")).toEqual({ exists: true, budget: 7n });
+  expect(await board.lookUp("unknown")).toEqual({ exists: false, budget: null });
+  expect(await functions.tryReach("known")).toBe("ok");
+
+  for (const id of ["", "a".repeat(3000), "a\0b"]) {
+    expect(await board.lookUp(id)).toEqual({ exists: false, budget: null });
+    expect(await functions.tryReach(id)).toBe("invalid");
+    await expect(functions.reach(id)).rejects.toMatchObject({ code: "invalid" });
+    await expect(board.renameOther(id, "x")).rejects.toMatchObject({ code: "invalid" });
+  }
 });
 
 test("a found object has the initial values of its missing fields", async () => {

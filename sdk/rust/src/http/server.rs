@@ -18,6 +18,7 @@ const CLASS_HEADER: &str = "oprc-class";
 
 /// A request for the handler of a class.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct ServerRequest {
     /// The method, such as `GET`.
     pub method: String,
@@ -29,9 +30,6 @@ pub struct ServerRequest {
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Body,
-    /// The headers with the bytes of their values, which need not be UTF-8.
-    #[cfg_attr(not(feature = "http"), allow(dead_code))]
-    pub(super) exact_headers: Vec<(String, Vec<u8>)>,
 }
 
 impl ServerRequest {
@@ -68,25 +66,24 @@ impl ServerRequest {
         let target = incoming.path_with_query().unwrap_or_default();
         let headers = incoming.headers().entries();
         let body = incoming.consume().expect("the body is taken once");
-        Self::new(method, &target, headers, Body::new(body, "this handler"))
+        Self::new(method, &target, &headers, Body::new(body, "this handler"))
     }
 
     /// The request of a unit test.
     #[cfg(not(target_family = "wasm"))]
     pub(crate) fn of_test(request: TestRequest) -> Self {
         let body = Body::complete(request.body);
-        Self::new(request.method, &request.target, request.headers, body)
+        Self::new(request.method, &request.target, &request.headers, body)
     }
 
-    fn new(method: String, target: &str, headers: Vec<(String, Vec<u8>)>, body: Body) -> Self {
+    fn new(method: String, target: &str, headers: &[(String, Vec<u8>)], body: Body) -> Self {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         Self {
             method,
             path: path.to_owned(),
             query: query.to_owned(),
-            headers: header_list(&headers),
+            headers: header_list(headers),
             body,
-            exact_headers: headers,
         }
     }
 }

@@ -57,8 +57,9 @@ impl HandlerRequest for http::Request<Body> {
         let mut builder = http::Request::builder()
             .method(&*request.method)
             .uri(target);
-        for (name, value) in request.exact_headers {
-            builder = builder.header(name, value);
+        for (name, value) in request.headers {
+            // As a string, a value could only be ASCII.
+            builder = builder.header(name, value.into_bytes());
         }
         // The host has parsed the request with the same crate.
         builder.body(request.body).expect("the request is valid")

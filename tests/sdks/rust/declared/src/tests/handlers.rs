@@ -42,21 +42,26 @@ fn handler_echoes_on_a_server() {
 }
 
 #[test]
-fn repeated_headers_keep_their_order_and_bytes() {
+fn repeated_headers_keep_their_order_and_must_be_text() {
     let url = TestServer::shared().url();
     let address = url.trim_start_matches("http://");
-    let mut stream = TcpStream::connect(address).unwrap();
-    let head = format!("GET /api/v1/classes/Echo/http/a HTTP/1.0\r\nHost: {address}\r\n");
-    let notes = b"x-note: \xff\r\nx-note: b\r\n\r\n";
-    stream
-        .write_all(&[head.as_bytes(), notes].concat())
-        .unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).unwrap();
+    let send = |notes: &[u8]| {
+        let mut stream = TcpStream::connect(address).unwrap();
+        let head = format!("GET /api/v1/classes/Echo/http/a HTTP/1.0\r\nHost: {address}\r\n");
+        let request = [head.as_bytes(), notes, b"\r\n"].concat();
+        stream.write_all(&request).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    };
 
-    let lines = response.split(|byte| *byte == b'\n');
-    let notes = Vec::from_iter(lines.filter_map(|line| line.strip_prefix(b"x-note: ")));
-    assert_eq!(notes, [b"\xff\r", b"\xff\r", b"b\r", b"b\r"]);
+    let response = send(b"x-note: a\r\nx-note: b\r\n");
+    let notes = response
+        .lines()
+        .filter_map(|it| it.strip_prefix("x-note: "));
+    assert_eq!(Vec::from_iter(notes), ["a", "a", "b", "b"]);
+    let response = send(b"x-note: \xff\r\n");
+    assert!(response.starts_with("HTTP/1.0 400"), "{response}");
 }
 
 #[test]

@@ -46,6 +46,7 @@ use crate::settings::tuning::Tuning;
 use crate::settings::variables::unknown_variables;
 use crate::telemetry::logging::{
     self, CLIENT_FILTER, DEV_FILTER, LogFormat, SERVER_FILTER, TERMINAL_FILTER, TEST_FILTER,
+    UNIT_TEST_FILTER,
 };
 use crate::terminal::message;
 use crate::terminal::output::{self, Format};
@@ -206,7 +207,8 @@ impl Cli {
             Command::Server(ServerCommand::Up(_)) if io::stderr().is_terminal() => TERMINAL_FILTER,
             Command::Server(_) => SERVER_FILTER,
             Command::Dev(_) => DEV_FILTER,
-            Command::TestServerProcess(_) | Command::TestQueries(_) => TEST_FILTER,
+            Command::TestServerProcess(_) => TEST_FILTER,
+            Command::TestQueries(_) => UNIT_TEST_FILTER,
             _ => CLIENT_FILTER,
         };
         logging::init(self.log.clone(), default, self.log_format)

@@ -30,6 +30,9 @@ pub(crate) const TERMINAL_FILTER: &str = "warn,guest=info,openraft=error";
 pub(crate) const DEV_FILTER: &str = "warn,guest=off,openraft=error";
 /// The output of tests is not for routine messages.
 pub(crate) const TEST_FILTER: &str = "warn,openraft=error";
+/// The classes of unit tests have no components, which the maintenance would report as missing.
+pub(crate) const UNIT_TEST_FILTER: &str =
+    "warn,openraft=error,oprc_host::components::maintenance=error";
 pub(crate) const CLIENT_FILTER: &str = "warn";
 /// Precedes every filter, which can name these libraries again. They warn about each bad message of
 /// a stranger or a guest, without a limit, and can repeat it in full.

@@ -96,6 +96,11 @@ pub fn shelf() -> Bytes {
     built("tests/guests/shelf")
 }
 
+/// From `tests/guests`: declares a field of each type, and runs queries after its own writes.
+pub fn product() -> Bytes {
+    built("tests/guests/product")
+}
+
 /// From `tests/guests`: runs the steps of [`crate::scripted`].
 pub fn scripted() -> Bytes {
     built("tests/guests/scripted")

@@ -2,7 +2,7 @@
 
 use super::checker::{Record, check};
 use super::model::Step::{Ask, Count, Delete, Find, Get, List, Put, Refuse};
-use super::model::{Field, Id, Item, Outcome, Range, Step};
+use super::model::{Field, Id, Item, Outcome, Query, Range, Step};
 
 const ALL: Range = Range {
     field: Field::Rank,
@@ -68,6 +68,12 @@ fn phantom_is_found_by_each_kind_of_query() {
         (Count(1, ALL), "0", "1"),
         (Find(ALL, 5), "", "i01=1"),
         (List(0, 5), "", "i01"),
+        (Step::Query(Query::In([3, 0, 3], 5)), "", "i01=1"),
+        (Step::Query(Query::Ids([2, 1, 1])), "", "i01=1"),
+        (Step::Query(Query::Filter(ALL, 1, 5)), "", "i01=1"),
+        (Step::Query(Query::Offset(ALL, 0, 5)), "", "i01=1"),
+        (Step::Query(Query::Sum(ALL)), "0/0", "1/1"),
+        (Step::Query(Query::Include(ALL, 5)), "", "i01=1>1"),
     ];
     for (query, nothing, first) in queries {
         let with = |seen| {

@@ -1,5 +1,7 @@
 //! Clients that make random calls, and record the history.
 
+use std::collections::HashSet;
+use std::mem::discriminant;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -89,6 +91,24 @@ impl Clients {
         let history = self.history.lock().unwrap();
         let calls = history.iter().flatten();
         calls.filter(|call| wanted(&call.outcome)).count()
+    }
+
+    /// The number of variants of [`super::model::Query`] that have found items in a committed call.
+    pub(super) fn operators_with_matches(&self) -> usize {
+        let mut operators = HashSet::new();
+        for call in self.history.lock().unwrap().iter().flatten() {
+            let Outcome::Committed(seen) = &call.outcome else {
+                continue;
+            };
+            for (step, seen) in call.steps.iter().zip(seen) {
+                if let Step::Query(query) = step
+                    && !["", "0/0"].contains(&seen.as_str())
+                {
+                    operators.insert(discriminant(query));
+                }
+            }
+        }
+        operators.len()
     }
 
     /// Waits until this number of further calls have ended without being aborted.

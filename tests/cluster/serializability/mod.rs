@@ -73,6 +73,11 @@ async fn under_faults(groups: &'static str) {
     ];
     println!("committed, written by REST, refused, violations: {counts:?}");
     assert!(!counts.contains(&0), "the history lacks a kind of outcome");
+    assert_eq!(
+        clients.operators_with_matches(),
+        6,
+        "the history lacks an operator"
+    );
 }
 
 /// Kills a leader, and then pauses a leader for longer than its lease.

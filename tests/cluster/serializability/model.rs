@@ -21,6 +21,13 @@ pub(super) struct Item {
     pub(super) stamp: u32,
 }
 
+impl Item {
+    /// The item whose id is in the field `link`.
+    pub(super) fn link(self) -> Id {
+        self.rank + 1
+    }
+}
+
 /// A field with an index.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Field {
@@ -36,6 +43,24 @@ pub(super) struct Range {
     pub(super) end: u32,
 }
 
+/// A JSON query. Unless its variant says otherwise, it returns `ID=STAMP` for each match.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Query {
+    /// The items with one of these ranks, up to a limit.
+    In([u32; 3], u32),
+    /// The items with these numbers that exist.
+    Ids([Id; 3]),
+    /// The items in a range whose stamp is at least the first number, up to a limit. No index has
+    /// the stamp.
+    Filter(Range, u32, u32),
+    /// The items in a range after an offset, up to a limit.
+    Offset(Range, u32, u32),
+    /// The number of items in a range and the sum of their stamps, as `COUNT/SUM`.
+    Sum(Range),
+    /// The items in a range up to a limit, as `ID=STAMP>STAMP` with the stamp of the linked item.
+    Include(Range, u32),
+}
+
 /// A step of a program. The guest's `wit/world.wit` says what each step returns.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
@@ -43,6 +68,7 @@ pub(super) enum Step {
     Find(Range, u32),
     /// A count, in a method of this item.
     Count(Id, Range),
+    Query(Query),
     /// A listing of the items after this item, with a limit.
     List(Id, u32),
     Get(Id),
@@ -83,6 +109,7 @@ impl Shelf {
                     joined(page.map(|id| format!("{}={}", name(id), next.0[&id].stamp)))
                 }
                 Step::Count(_, range) => next.matches(range).len().to_string(),
+                Step::Query(query) => next.query(query),
                 Step::List(after, limit) => {
                     let page = next.0.range(after + 1..).take(limit as usize);
                     joined(page.map(|(id, _)| name(*id)))
@@ -98,6 +125,45 @@ impl Shelf {
         } else {
             (Outcome::Committed(seen), next)
         }
+    }
+
+    fn query(&self, query: Query) -> String {
+        let stamp_of = |id: &Id| self.0[id].stamp;
+        let (mut ids, limit) = match query {
+            Query::In(ranks, limit) => {
+                let mut ids: Vec<_> = self.0.keys().copied().collect();
+                ids.retain(|id| ranks.contains(&self.0[id].rank));
+                ids.sort_by_key(|id| self.0[id].rank);
+                (ids, limit)
+            }
+            Query::Ids(ids) => {
+                let mut known = BTreeSet::new();
+                let is_new = |id: &Id| self.0.contains_key(id) && known.insert(*id);
+                (ids.into_iter().filter(is_new).collect(), u32::MAX)
+            }
+            Query::Filter(range, least, limit) => {
+                let ids = self.matches(range).into_iter();
+                (ids.filter(|id| stamp_of(id) >= least).collect(), limit)
+            }
+            Query::Offset(range, offset, limit) => {
+                let ids = self.matches(range).into_iter();
+                (ids.skip(offset as usize).collect(), limit)
+            }
+            Query::Sum(range) => {
+                let ids = self.matches(range);
+                return format!("{}/{}", ids.len(), ids.iter().map(stamp_of).sum::<u32>());
+            }
+            Query::Include(range, limit) => (self.matches(range), limit),
+        };
+        ids.truncate(limit as usize);
+        joined(ids.iter().map(|id| {
+            let found = format!("{}={}", name(*id), stamp_of(id));
+            let linked = self.0.get(&self.0[id].link()).copied();
+            match query {
+                Query::Include(..) => format!("{found}>{}", stamp(linked)),
+                _ => found,
+            }
+        }))
     }
 
     /// The items in a range, ordered by its field and then by their ids.

@@ -3,12 +3,14 @@
 use rand::Rng as _;
 use rand::rngs::StdRng;
 
-use super::model::{Field, Id, Item, Range, Step};
+use super::model::{Field, Id, Item, Query, Range, Step};
 
 /// The items have the numbers from 1 to this number.
 pub(super) const ITEMS: Id = 16;
 /// Ranks and tags are less than this number.
 const VALUES: u32 = 12;
+/// The stamps of a client begin at its number times this number.
+const STAMPS_PER_CLIENT: u32 = 1_000_000;
 
 /// How a client calls a program. The methods run on the item with this number.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +50,7 @@ impl Programs {
             workload,
             client,
             rng,
-            last_stamp: client * 1_000_000,
+            last_stamp: client * STAMPS_PER_CLIENT,
         }
     }
 
@@ -74,10 +76,13 @@ impl Programs {
             tag: None,
             stamp: self.last_stamp,
         };
-        let read = if self.rng.random() {
-            Step::Find(range, ITEMS)
-        } else {
-            Step::Get(partner + 1)
+        let read = match self.rng.random_range(0..8) {
+            0 | 1 => Step::Find(range, ITEMS),
+            2 | 3 => Step::Get(partner + 1),
+            4 => Step::Query(Query::In([VALUES, partner, VALUES + 1], ITEMS)),
+            5 => Step::Query(Query::Ids([ITEMS, partner + 1, ITEMS + 1])),
+            6 => Step::Query(Query::Filter(range, 1, ITEMS)),
+            _ => Step::Query(Query::Sum(range)),
         };
         (Route::Atomic(own), vec![read, Step::Put(own, item)])
     }
@@ -85,13 +90,16 @@ impl Programs {
     fn any_call(&mut self) -> (Route, Vec<Step>) {
         let own = self.id();
         match self.rng.random_range(0..20) {
-            0..5 => (Route::Atomic(own), vec![self.query(own), self.put(own)]),
+            0..5 => (
+                Route::Atomic(own),
+                vec![self.query_or_ids(own), self.put(own)],
+            ),
             5..11 => (Route::Atomic(own), self.transaction(own)),
             11 => (Route::Plain(own), vec![self.write(own)]),
             // An ordinary method is validated, because it writes the field that it has compared.
             12 => (Route::Plain(own), vec![self.query(own), self.put(own)]),
             13 | 14 => (Route::Rest, vec![self.write(own)]),
-            15 => (Route::Rest, vec![self.query(own)]),
+            15 => (Route::Rest, vec![self.query_or_ids(own)]),
             16 | 17 => (Route::ReadOnly(own), self.reads(own, 3)),
             _ => (Route::Function, self.reads(own, 3)),
         }
@@ -107,7 +115,7 @@ impl Programs {
         }
         if self.rng.random_bool(0.3) {
             let id = self.own_or_any(own);
-            steps.push(self.query(id));
+            steps.push(self.query_or_ids(id));
         }
         if self.rng.random_bool(0.15) {
             steps.push(Step::Refuse);
@@ -122,13 +130,22 @@ impl Programs {
                 0 => Step::Get(self.id()),
                 1 => Step::Ask(id),
                 2 => Step::List(self.id() - 1, self.limit()),
-                _ => self.query(id),
+                _ => self.query_or_ids(id),
             }
         };
         (0..count).map(read).collect()
     }
 
-    /// A range query, or a count in a method of the item `counter`.
+    /// The ids can repeat, and one of them may never exist.
+    fn query_or_ids(&mut self, counter: Id) -> Step {
+        if self.rng.random_bool(0.12) {
+            Step::Query(Query::Ids([self.id(), self.id() + 1, self.id()]))
+        } else {
+            self.query(counter)
+        }
+    }
+
+    /// A query that compares an indexed field. A count runs in a method of the item `counter`.
     fn query(&mut self, counter: Id) -> Step {
         let is_by_rank = self.rng.random_bool(0.75);
         let start = self.rng.random_range(0..VALUES / 2);
@@ -137,11 +154,20 @@ impl Programs {
             start,
             end: self.rng.random_range(start + 1..=VALUES),
         };
-        if self.rng.random_bool(0.6) {
-            Step::Find(range, self.limit())
-        } else {
-            Step::Count(counter, range)
-        }
+        let limit = self.limit();
+        Step::Query(match self.rng.random_range(0..9) {
+            0 | 1 => return Step::Find(range, limit),
+            2 | 3 => return Step::Count(counter, range),
+            4 => Query::In([(); 3].map(|()| self.rng.random_range(0..VALUES)), limit),
+            5 => Query::Filter(
+                range,
+                self.rng.random_range(1..7) * STAMPS_PER_CLIENT,
+                limit,
+            ),
+            6 => Query::Offset(range, self.rng.random_range(1..=2), limit),
+            7 => Query::Sum(range),
+            _ => Query::Include(range, limit),
+        })
     }
 
     fn write(&mut self, id: Id) -> Step {
@@ -155,8 +181,14 @@ impl Programs {
     fn put(&mut self, id: Id) -> Step {
         self.last_stamp += 1;
         let has_tag = self.rng.random_bool(0.4);
+        // Many writes keep the rank, so that they change only what the index does not have.
+        let rank = if self.rng.random() {
+            id % VALUES
+        } else {
+            self.rng.random_range(0..VALUES)
+        };
         let item = Item {
-            rank: self.rng.random_range(0..VALUES),
+            rank,
             tag: has_tag.then(|| self.rng.random_range(0..VALUES)),
             stamp: self.last_stamp,
         };

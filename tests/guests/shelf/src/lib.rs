@@ -23,6 +23,7 @@ impl Guest for Shelf {
     fn put(rank: u32, tag: Option<u32>, stamp: u32) -> String {
         let previous = Self::stamp();
         fields::set_text("rank", &rank.to_string());
+        fields::set_text("link", &format!(r#""i{:02}""#, rank + 1));
         fields::set_text("tag", &json_of(tag));
         fields::set_text("stamp", &stamp.to_string());
         previous
@@ -55,6 +56,9 @@ fn run(class: &str, steps: Vec<Step>) -> Result<Vec<String>, Stop> {
                 let range = format!(r#"{{"field":"{field}","start":{start},"end":{end}}}"#);
                 let arguments = format!(r#"{{"class":"{class}","range":{range}}}"#);
                 call(class, id, "count", &arguments)?
+            }
+            Step::Query(request) => {
+                objects::run_query(class, &request).map_err(|it| Stop::Problem(it.code))?
             }
             Step::List(ListStep { after, limit }) => {
                 let items = objects::list(class, "", &after, limit).items;

@@ -9,6 +9,7 @@ mod cors;
 mod csrf_browser;
 mod csrf_protection;
 mod https_clients;
+mod includes;
 mod jwt;
 mod key_revocation;
 mod public_methods;

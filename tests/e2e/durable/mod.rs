@@ -12,3 +12,4 @@ mod nested_calls;
 mod object_lock_effects;
 pub(crate) mod object_locks;
 mod object_locks_under_load;
+mod replayed_queries;

@@ -120,10 +120,18 @@ async fn results_and_failures_are_returned(server: Server) {
         a.invoke("ask", nowhere).await.expect(200).json(),
         "not-found"
     );
+    // An id can come from a URL, so an impossible one is no misuse.
+    for id in ["", "..", "a\nb", &"x".repeat(300)] {
+        let impossible = class.object(id);
+        assert_eq!(
+            ask(&a, &impossible, "add", json!({ "by": 1 })).await,
+            "invalid"
+        );
+    }
     assert_eq!(b.fields().await, json!({ "n": 10 }));
     assert_eq!(
         a.fields().await["calls"],
-        8,
+        12,
         "each call got a response, and object a continued"
     );
     // an object of another class, with a generic handler
@@ -382,7 +390,6 @@ async fn a_misuse_ends_the_turn(server: Server) {
     let a = class.object("a");
     for wrong in [
         json!({ "class": "no class", "id": "b", "method": "add", "payload": "" }),
-        json!({ "class": class.name, "id": "..", "method": "add", "payload": "" }),
         json!({ "class": class.name, "id": "b", "method": "no method", "payload": "" }),
     ] {
         let problem = a.invoke("ask", wrong).await.problem(Code::Invalid);

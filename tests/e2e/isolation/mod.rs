@@ -28,6 +28,7 @@ macro_rules! in_one_and_three_groups {
 mod anomalies;
 mod crashes;
 mod own_writes;
+mod query_operators;
 mod readers;
 mod restores;
 mod unique_deployments;
@@ -42,7 +43,7 @@ async fn start_three_groups() -> Server {
     server
 }
 
-async fn shared_three_groups() -> Server {
+pub(crate) async fn shared_three_groups() -> Server {
     static SERVER: OnceCell<Server> = OnceCell::const_new();
     SERVER.get_or_init(start_three_groups).await.clone()
 }

@@ -112,6 +112,55 @@ fn search_costs_the_same_among_ten_times_the_objects() {
     });
 }
 
+#[test]
+fn operators_cost_the_same_among_ten_times_the_objects() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let manifest = index("by-author", &["author", "n"]);
+        let class = Class::deploy(&server, "Post", guests::kv(), &manifest).await;
+        let put = |n: &u64| {
+            let fields = json!({ "author": n % 5, "n": n });
+            class.object(format!("o{n}")).put(&fields).send()
+        };
+        let authors = json!({ "in": [0, 2, 4] });
+        // A seek for each value in each partition, and then one row for each match that is passed.
+        // Reading ahead can double that. An offset takes a second request for the fields of its
+        // page, and an aggregate reads the stored JSON of each group's key from one object.
+        let cost = |requests: u64, values: u64, matches: u64, objects: u64| Cost {
+            requests,
+            rows: 2 * (values * PARTITIONS + matches),
+            objects,
+        };
+        let merged = json!({ "where": { "author": authors }, "order": ["n"], "limit": PAGE });
+        let skipping = json!({ "where": { "author": 1 }, "order": ["n"], "offset": 15, "limit": 2,
+            "fields": ["n"] });
+        let covered = json!({ "where": { "author": authors, "n": { "lt": 50 } },
+            "aggregate": { "group_by": ["author"], "sum": ["n"] } });
+        let cases = [
+            (merged, "/items/9/id", json!("o15"), cost(1, 3, PAGE, 0)),
+            (skipping, "/items/0/id", json!("o76"), cost(2, 1, 17, 2)),
+            (covered, "/groups/1/sum/n", json!(245), cost(1, 3, 30, 3)),
+        ];
+
+        for numbers in [0..OBJECTS, OBJECTS..10 * OBJECTS] {
+            for some in numbers.collect::<Vec<_>>().chunks(50) {
+                for reply in join_all(some.iter().map(put)).await {
+                    reply.expect(201);
+                }
+            }
+            built(&class).await;
+            for (request, pointer, expected, cost) in &cases {
+                let query = || async {
+                    let call = class.http.post(format!("{}/query", class.path()));
+                    let result = call.json(request).send().await.expect(200).json();
+                    assert_eq!(result.pointer(pointer), Some(expected), "{result}");
+                };
+                costs(&server, *cost, query).await;
+            }
+        }
+    });
+}
+
 /// Checks the results and the costs of a page, a count, and the query of a guest.
 async fn check_costs(server: &Server, class: &Class, logs: u64) {
     let first_page = || async {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::expiry_of_values::{finalize, server_before_finalize};
 use super::queries::{built, index};
 
-both!(values_are_returned_exactly);
+both!(values_are_returned_exactly, operators_have_one_result);
 embedded!(
     query_returns_all_matches_or_as_many_as_its_limit,
     result_that_is_too_large_names_the_limit,
@@ -140,10 +140,69 @@ async fn values_are_returned_exactly(server: Server) {
     let scan = r#"{"where": {"price": 1.1}, "count": true}"#;
     let counted = over_rest(&class, scan).await.expect(200).json();
     assert_eq!(counted, json!({ "count": 1 }));
-    let refusal = in_guest(&class, scan).await.problem(Code::Invalid);
+    let refusal = in_guest(&class, scan).await.problem(Code::MissingIndex);
     assert!(refusal.to_string().contains("no index"), "{refusal}");
     let allowed = json!({ "where": { "price": 1.1 }, "scan": true });
     assert_eq!(ids(&result(&server, &class, &allowed).await), ["odd"]);
+}
+
+async fn operators_have_one_result(server: Server) {
+    let class = deploy(&server).await;
+    let others = Class::deploy(&server, "Other", guests::kv(), "").await;
+    others
+        .object("7")
+        .put(&json!({ "name": "Ann" }))
+        .send()
+        .await
+        .ok();
+    for (id, n, owner) in [
+        ("a", 1, json!(7)),
+        ("b", 2, json!(["8", "7"])),
+        ("c", 4, json!("8")),
+    ] {
+        let fields = json!({ "n": n, "owner": owner });
+        class.object(id).put(&fields).send().await.expect(201);
+    }
+    let some = json!({ "n": { "in": [4, 1, 9] } });
+    let filter = json!({ "$or": [{ "n": 1 }, { "$not": { "owner": { "in": [7, "8"] } } }] });
+    for (request, expected) in [
+        (json!({ "where": some, "order": ["-n"] }), &["c", "a"][..]),
+        (
+            json!({ "ids": ["c", "missing", "", "a", "c"] }),
+            &["c", "a"],
+        ),
+        (json!({ "order": ["n"], "filter": filter }), &["a", "b"]),
+        (json!({ "order": ["n"], "offset": 1 }), &["b", "c"]),
+    ] {
+        assert_eq!(
+            ids(&result(&server, &class, &request).await),
+            expected,
+            "{request}"
+        );
+    }
+
+    let aggregate = json!({ "sum": ["n"], "avg": ["n"], "min": ["n"], "max": ["n"] });
+    let request = json!({ "where": some, "aggregate": aggregate });
+    let group = json!({ "key": {}, "count": 2, "sum": { "n": 5 }, "avg": { "n": 2.5 },
+        "min": { "n": 1 }, "max": { "n": 4 } });
+    assert_eq!(
+        result(&server, &class, &request).await,
+        json!({ "groups": [group] })
+    );
+
+    let include = json!({ "owner": { "class": others.name, "fields": ["name"] } });
+    let page = result(
+        &server,
+        &class,
+        &json!({ "order": ["n"], "include": include }),
+    )
+    .await;
+    let ann = json!({ "id": "7", "version": 1, "fields": { "name": "Ann" } });
+    for (number, owner) in [ann.clone(), json!([ann]), Value::Null].iter().enumerate() {
+        let item = &page["items"][number];
+        assert_eq!(item["included"], json!({ "owner": owner }), "{page}");
+        assert_eq!(item["fields"], json!({}), "{page}");
+    }
 }
 
 async fn result_that_is_too_large_names_the_limit(server: Server) {
@@ -173,6 +232,10 @@ async fn malformed_request_is_invalid(server: Server) {
         (r#"{"where": {"n": {"like": 1}}}"#, "operator \"like\""),
         (r#"{"limit": 10001}"#, "`limit`"),
         (r#"{"after": "?"}"#, "`after`"),
+        (r#"{"offset": 1000001}"#, "`offset`"),
+        (r#"{"count": true, "offset": 1}"#, "`offset`"),
+        (r#"{"aggregate": {}, "limit": 1}"#, "`limit`"),
+        (r#"{"filter": {"n": {"like": 1}}}"#, "operator \"like\""),
     ] {
         let problem = over_rest(&class, request).await.problem(Code::Invalid);
         let detail = problem["detail"].as_str().unwrap();
@@ -192,13 +255,30 @@ fn json_query_needs_cluster_version_33() {
         let server = server_before_finalize().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Early", guests::counter(), "").await;
-        over_rest(&class, "{}").await.problem(Code::Conflict);
+        let include = json!({ "include": { "n": { "class": class.name } } }).to_string();
+        let requests = [
+            "{}",
+            r#"{"where": {"n": {"in": [1]}}}"#,
+            r#"{"where": {"tags": {"has_any": [1]}}}"#,
+            r#"{"ids": ["a"]}"#,
+            r#"{"filter": {"n": 1}}"#,
+            r#"{"offset": 1}"#,
+            r#"{"aggregate": {}}"#,
+            &include,
+        ];
+        for request in requests {
+            over_rest(&class, request).await.problem(Code::Conflict);
+            let status = over_grpc(&server, &class, request).await.unwrap_err();
+            assert_eq!(problem_of(&status).code, Code::Conflict.as_str());
+        }
         let refusal = class.redeploy(guests::waiter(), "").await;
         let detail = refusal.problem(Code::Conflict)["detail"].to_string();
         assert!(detail.contains("imports `run-query`"), "{detail}");
 
         finalize(&server).await;
         class.redeploy(guests::waiter(), "").await.expect(201);
-        over_rest(&class, "{}").await.expect(200);
+        for request in requests {
+            over_rest(&class, request).await.expect(200);
+        }
     });
 }

@@ -103,16 +103,17 @@ fn scan_of_too_many_objects_names_the_index_to_declare() {
         put(&SCAN_OBJECTS_MAX).await.expect(201);
         let first = guest_condition("n", "less", "2");
         let search = json!({ "class": class.name, "conditions": [first], "order": "", "field": "n", "limit": 5 });
-        for request in [
+        let of_client = |route: &str| {
             class
                 .http
-                .get(format!("{}/objects?where=n%3C2", class.path())),
-            class
-                .http
-                .get(format!("{}/object-count?where=n%3C2", class.path())),
-            class.function("search").json(&search),
+                .get(format!("{}/{route}?where=n%3C2", class.path()))
+        };
+        for (request, code) in [
+            (of_client("objects"), Code::Invalid),
+            (of_client("object-count"), Code::Invalid),
+            (class.function("search").json(&search), Code::MissingIndex),
         ] {
-            let problem = request.send().await.problem(Code::Invalid);
+            let problem = request.send().await.problem(code);
             assert!(
                 problem["detail"]
                     .as_str()

@@ -9,12 +9,17 @@
 use bytes::Bytes;
 use futures::future::try_join_all;
 use oprc_mesh::listings::{Contention, QueryHosts as _, partition_sets, read_partitions};
-use oprc_odgm::{Change, CommitCheck, IntentGuard, IntentOwner, OdgmError, conflict, unique_key};
+use oprc_odgm::{
+    Change, CommitCheck, IntentGuard, IntentOwner, OdgmError, conflict, time_record, unique_key,
+};
 use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use oprc_types::indexes::IndexField;
-use oprc_types::wire::{Consistency, ProbeKeys, QueryMatch, QueryObjects, UniqueChange};
+use oprc_types::scalar::Scalar;
+use oprc_types::wire::{
+    Consistency, FieldWrite, ProbeKeys, QueryMatch, QueryObjects, UniqueChange,
+};
 use tokio::time::Instant;
 
 use crate::commit::write_set::WriteSet;
@@ -92,6 +97,7 @@ fn change_in(
     // A new object has no row, not even for the defaults of its fields. An object that is not
     // upgraded may have none either. So their keys are new to the index.
     let has_row = snapshot.head.is_some() && !is_upgrade;
+    check_expiries(&index, write.writes)?;
     let is_untouched = index.parsed_fields().all(|it| write.keeps(it.key()));
     if write.change == Change::Keep || (is_untouched && has_row) {
         return Ok(None);
@@ -108,11 +114,17 @@ fn change_in(
         _ if write.keeps(key) => stored(key),
         found => Ok(found.and_then(|write| write.value.clone())),
     };
-    // An expiry cannot be refused, even if another object has the default of the field.
-    let mut is_expiry = false;
+    // The deletion of an expired field cannot be refused. It leaves the key that queries see.
+    let visible = |key: &str| match snapshot.is_expired(key)? {
+        true => Ok(None),
+        false => stored(key),
+    };
+    let (mut has_expired, mut keeps_visible) = (false, true);
     for key in index.parsed_fields().map(IndexField::key) {
-        is_expiry |= written(key)?.is_none() && snapshot.is_expired(key)?;
+        has_expired |= snapshot.is_expired(key)?;
+        keeps_visible &= written(key)? == visible(key)?;
     }
+    let is_expiry = has_expired && keeps_visible;
     let new = match write.change {
         Change::Delete => None,
         _ if is_expiry => None,
@@ -133,6 +145,23 @@ fn change_in(
         object: snapshot.object.to_string(),
         key: new.unwrap_or_default(),
     }))
+}
+
+/// Checks that `writes` let no field of a unique index expire to a value. An expiry cannot be
+/// refused, so several objects could get that value.
+fn check_expiries(index: &Index, writes: &[FieldWrite]) -> Result<(), Problem> {
+    let has_initial_value = |it: &IndexField<'_>| it.value(None) != Scalar::Null;
+    for field in index.parsed_fields().filter(has_initial_value) {
+        let time = time_record(field.key(), None).key;
+        if (writes.iter()).any(|write| write.key == time && write.value.is_some()) {
+            let detail = format!(
+                "{} cannot expire, because its initial value would break the unique index {}",
+                field.path, index.name
+            );
+            return Err(Problem::new(Code::Invalid, detail).hint("let the field start as null"));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the intent from `publish` once no other object has, or is getting, one of the new keys.

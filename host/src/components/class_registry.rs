@@ -89,9 +89,10 @@ impl ClassDefinition {
 /// The [computed fields](Class::computed_fields) of a version. Only the catalog has the state
 /// schema, so a version that serves no new calls has none.
 fn computed_fields(catalog: &CatalogView, class: &Class) -> Vec<String> {
-    let stable = catalog.class(&class.name);
-    let canary = stable.and_then(|stable| stable.canary.as_deref());
-    let mut versions = stable.into_iter().chain(canary.map(|canary| &canary.class));
+    let mut versions = catalog
+        .class(&class.name)
+        .into_iter()
+        .flat_map(Class::variants);
     let deployed = versions.find(|it| (it.id, it.version) == (class.id, class.version));
     deployed.map(Class::computed_fields).unwrap_or_default()
 }

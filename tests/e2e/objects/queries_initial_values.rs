@@ -178,6 +178,13 @@ async fn default_is_a_value_in_a_unique_index(server: Server) {
     let by_method = class.object("b").invoke("see", json!([])).await;
     by_method.problem(Code::UniqueViolation);
     assert_eq!(find(&class, &["level=medium"], "", 1).await, ["a"]);
+
+    // The expiry would give the object the default as well.
+    let expiring =
+        json!({ "fields": { "level": "low" }, "expires_at_ms": { "level": in_hours(1) } });
+    let request = class.http.patch(class.object("b").path()).json(&expiring);
+    let problem = request.send().await.problem(Code::Invalid).to_string();
+    assert!(problem.contains("level cannot expire"), "{problem}");
 }
 
 async fn list_fails_no_query_for_other_objects(server: Server) {

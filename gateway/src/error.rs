@@ -436,6 +436,7 @@ const fn default_hint(code: Code) -> &'static str {
         Code::NotFound => "check the name; GET the parent path for a list of existing names",
         Code::Conflict => "read the current state, then decide whether to retry",
         Code::UniqueViolation => "use a value that no other object has",
+        Code::MissingIndex => "declare the index in the manifest; the class's log has the lines",
         Code::ReentrantCall => {
             "break the cycle of calls between objects, or send a message instead"
         }

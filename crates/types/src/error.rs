@@ -127,6 +127,8 @@ codes! {
     NeedsCaller = 37, "needs-caller", 500, 13, "the run needs its caller";
     /// A write would give two objects the same values in a unique index. `Feature::UniqueIndexes`.
     UniqueViolation = 38, "unique-violation", 409, 6, "the value is already in use";
+    /// No index of the class serves the query of a method. `Feature::QueryOperators`.
+    MissingIndex = 39, "missing-index", 500, 9, "the query needs an index";
 }
 
 /// Whether a failed operation may have taken effect.

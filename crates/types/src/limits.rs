@@ -107,7 +107,24 @@ pub const INDEXED_VALUE_BYTES_MAX: usize = 64 * KIB;
 pub const QUERY_CONDITIONS_MAX: usize = 16;
 /// Fields that a query returns with each object; more is `invalid`.
 pub const QUERY_FIELDS_MAX: usize = 32;
-/// Objects in the result of a query; more is `invalid`.
+/// Values of a condition with `in` or `has_any`; more is `invalid`.
+pub const QUERY_ALTERNATIVES_MAX: usize = 1_000;
+/// Conditions in the filter of a query; more is `invalid`.
+pub const FILTER_CONDITIONS_MAX: usize = 256;
+/// Nested levels of a filter; more is `invalid`.
+pub const FILTER_DEPTH_MAX: usize = 16;
+/// Objects that the filter of a query examines; more is `missing-index`. For a page, the limit
+/// applies to each Raft group.
+pub const FILTER_OBJECTS_MAX: u64 = 32_000;
+/// Objects that a query skips; more is `invalid`.
+pub const QUERY_OFFSET_MAX: u64 = 1_000_000;
+/// Fields whose referenced objects a query includes; more is `invalid`.
+pub const QUERY_INCLUDES_MAX: usize = 8;
+/// Fields that a query groups by; more is `invalid`.
+pub const GROUP_FIELDS_MAX: usize = 4;
+/// Sums, averages, minima and maxima of a query; more is `invalid`.
+pub const AGGREGATE_VALUES_MAX: usize = 16;
+/// Objects or groups in the result of a query, and ids in its request; more is `invalid`.
 pub const QUERY_ITEMS_MAX: usize = 10_000;
 /// Size of the values in the result of a query with several objects; more is `invalid`.
 pub const QUERY_BYTES_MAX: usize = 8 * MIB;

@@ -49,11 +49,26 @@ impl<'a> Scalar<'a> {
 
     /// The elements of a list. Other values have none.
     pub fn elements(&self) -> impl ExactSizeIterator<Item = Scalar<'a>> + use<'a> {
+        self.written_elements().map(Self::of_json)
+    }
+
+    /// The JSON of each element of a list.
+    pub(crate) fn written_elements(&self) -> impl ExactSizeIterator<Item = &'a str> + use<'a> {
         let items: Vec<&'a RawValue> = match *self {
             Self::List(json) => serde_json::from_str(json).unwrap_or_default(),
             _ => Vec::new(),
         };
-        items.into_iter().map(|item| Self::of_json(item.get()))
+        items.into_iter().map(RawValue::get)
+    }
+
+    /// The JSON of a boolean, a number or a text.
+    pub(crate) fn to_json(&self) -> Option<String> {
+        match self {
+            Self::Bool(value) => Some(value.to_string()),
+            Self::Number(number) => Some((*number).to_owned()),
+            Self::Text(text) => Some(serde_json::Value::from(&**text).to_string()),
+            Self::Null | Self::List(_) | Self::Record => None,
+        }
     }
 
     /// `json` is valid.

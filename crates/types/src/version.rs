@@ -146,6 +146,9 @@ pub enum Feature {
     IndexRules,
     /// A deployment refuses a type that accepts fewer values than the type of the stored values.
     NarrowerTypes,
+    /// Queries with `in`, `ids`, filters, offsets, aggregates and included objects. An event tells
+    /// which indexed values its object has lost.
+    QueryOperators,
 }
 
 impl Feature {
@@ -172,6 +175,7 @@ impl Feature {
             | Self::ExpiryLag
             | Self::IndexRules
             | Self::NarrowerTypes
+            | Self::QueryOperators
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

@@ -14,7 +14,7 @@ pub const OVERFLOW: &str = "_other";
 /// Number of sources that calls can have, such as protocols.
 pub(super) const SOURCES_MAX: usize = 4;
 /// Number of outcomes: success, and each code by its number.
-pub(super) const OUTCOMES: usize = 40;
+pub(super) const OUTCOMES: usize = 41;
 const _: () = {
     assert!(
         OUTCOMES <= u64::BITS as usize,

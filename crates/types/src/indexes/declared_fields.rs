@@ -13,7 +13,7 @@ use super::value_keys::is_decimal;
 use crate::catalog::{Class, Index, STATE_VERSION_FIELD, StateSchema, StateShape, StoredTypes};
 use crate::error::{Code, Problem};
 use crate::scalar::Scalar;
-use crate::wire::{Condition, ConditionOperator};
+use crate::wire::{Aggregates, Condition, ConditionOperator};
 
 /// The JSON types that have an order.
 const ORDERED: [&str; 4] = ["boolean", "integer", "number", "string"];
@@ -31,9 +31,9 @@ pub(super) fn check_queried_fields(
     order: &[IndexField<'_>],
     returned: &[String],
 ) -> Result<(), Problem> {
-    let check = |state: &DeclaredState| -> Result<(), Problem> {
+    check_any_version(class, state, |state| {
         for condition in conditions {
-            state.check_condition(condition)?;
+            state.check_alternatives(condition)?;
         }
         for field in order {
             let mut own = conditions.iter().filter(|it| it.field == field.path);
@@ -44,7 +44,18 @@ pub(super) fn check_queried_fields(
         returned
             .iter()
             .try_for_each(|key| state.types_of(key).map(drop))
-    };
+    })
+}
+
+/// Calls `check` with the `state` of the class, and after an error with that of its canary.
+///
+/// # Errors
+/// The first error, if both states have one.
+pub(super) fn check_any_version(
+    class: &Class,
+    state: &DeclaredState,
+    check: impl Fn(&DeclaredState) -> Result<(), Problem>,
+) -> Result<(), Problem> {
     check(state).or_else(|problem| match &class.canary {
         Some(canary) if check(&DeclaredState::new(canary.class.state.as_ref())).is_ok() => Ok(()),
         _ => Err(problem),
@@ -112,6 +123,50 @@ impl DeclaredState {
             .map(|field| field.path.to_owned())
             .collect();
         index.times.extend(added);
+    }
+
+    /// Checks that the fields of an aggregate have fitting types.
+    pub(super) fn check_aggregates(&self, aggregates: &Aggregates) -> Result<(), Problem> {
+        for path in &aggregates.group_by {
+            self.check_single_values(path, &ORDERED, "cannot be grouped")?;
+        }
+        for path in &aggregates.sums {
+            let types = self.types_at(path)?;
+            let is_decimal = types.allows(&["string"])
+                && self.order_of(path).is_some_and(|order| order == "decimal");
+            if !is_decimal && !types.allows(&["integer", "number"]) {
+                let detail = format!("{path} has the type {}, which has no sum", types.text());
+                return Err(invalid(detail));
+            }
+        }
+        let mut extremes = aggregates.minima.iter().chain(&aggregates.maxima);
+        extremes.try_for_each(|path| self.check_order(path))
+    }
+
+    /// Checks that a field can hold the id of an object, or a list of ids.
+    pub(super) fn check_reference(&self, path: &str) -> Result<(), Problem> {
+        self.check_single_values(path, &["string", "integer", "number"], "is not an id")
+    }
+
+    /// Checks that a field, or the elements of its list, can have one of these JSON types.
+    fn check_single_values(&self, path: &str, kinds: &[&str], fault: &str) -> Result<(), Problem> {
+        let types = self.types_at(path)?;
+        if types.allows(kinds) || (types.allows(&["array"]) && types.elements().allows(kinds)) {
+            return Ok(());
+        }
+        let detail = format!("{path} has the type {}, which {fault}", types.text());
+        Err(invalid(detail).hint("name a member of a record as in \"address#/city\""))
+    }
+
+    fn check_alternatives(&self, condition: &Condition) -> Result<(), Problem> {
+        if !condition.operator().has_alternatives() {
+            return self.check_condition(condition);
+        }
+        self.types_at(&condition.field)?;
+        let alternatives = condition.alternatives();
+        alternatives
+            .iter()
+            .try_for_each(|it| self.check_condition(it))
     }
 
     fn check_condition(&self, condition: &Condition) -> Result<(), Problem> {

@@ -11,6 +11,7 @@ use crate::limits::{
 };
 use crate::scalar::{Scalar, first_missing_member, lossy_text_at};
 use crate::version::{ClusterVersion, Feature};
+use crate::wire::ComparedField;
 
 /// Characters that end a field in a condition or an order, so that no index can have them.
 const SEPARATORS: [char; 5] = ['=', '<', '>', '^', ','];
@@ -107,6 +108,17 @@ impl<'a> IndexField<'a> {
             // Binary data cannot be compared, but it is not a missing value.
             Err(_) if pointer.is_empty() => Scalar::Record,
             _ => Scalar::Null,
+        }
+    }
+}
+
+impl ComparedField {
+    /// The field as an ascending index would have it.
+    pub fn parsed(&self) -> IndexField<'_> {
+        IndexField {
+            is_time: self.is_time,
+            rule: Some(&self.rule),
+            ..IndexField::ascending(&self.path)
         }
     }
 }
@@ -275,7 +287,7 @@ pub(super) fn check_fields(fields: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-fn check_path(path: &str) -> Result<(), String> {
+pub(super) fn check_path(path: &str) -> Result<(), String> {
     let (key, pointer) = path.split_once('#').unwrap_or((path, "/"));
     FieldKey::parse(key).map_err(|error| error.to_string())?;
     if !pointer.starts_with('/') {

@@ -84,7 +84,7 @@ proptest! {
             request.query.plan(&class(), ClusterVersion::NEWEST)
         });
         if let Err(problem) = planned {
-            prop_assert_eq!(problem.kind(), Code::Invalid);
+            prop_assert!(matches!(problem.kind(), Code::Invalid | Code::MissingIndex));
         }
     }
 
@@ -110,7 +110,7 @@ proptest! {
                 prop_assert!(plan.conditions.len() <= QUERY_CONDITIONS_MAX);
                 prop_assert_eq!(plan.fields, query.fields);
             }
-            Err(problem) => prop_assert_eq!(problem.kind(), Code::Invalid),
+            Err(problem) => prop_assert!(matches!(problem.kind(), Code::Invalid | Code::MissingIndex)),
         }
     }
 }

@@ -1,11 +1,17 @@
 //! Indexes of objects by the values of their fields: their form in the manifest, and which of them
 //! fits a query.
 
+mod aggregation;
+mod conditions_json;
 mod declared_fields;
 mod declared_rules;
 mod definition;
 #[cfg(test)]
 mod fuzz_tests;
+mod groups;
+mod include;
+mod index_choice;
+mod missing_index;
 mod object_query;
 mod parsed_schema;
 mod query;
@@ -18,9 +24,12 @@ pub mod value_keys;
 pub mod words;
 mod write_limits;
 
+pub use aggregation::Aggregation;
 pub use declared_rules::fit_indexes_to_state;
 pub use definition::IndexField;
 pub(crate) use definition::{IndexTable, check_index_tables};
+pub use groups::{Groups, Sum};
+pub use include::{Include, Included};
 pub use object_query::ObjectQuery;
 pub use parsed_schema::add_initial_values;
 pub use query::parse_condition;

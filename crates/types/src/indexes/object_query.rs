@@ -1,27 +1,30 @@
 //! A query for objects as clients and components write it, and its limits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::declared_fields::{DeclaredState, check_queried_fields};
-use super::definition::is_time_field;
-use super::query::{IndexChoice, check_without_rules, choose_index, comparing_times, parse_order};
+use super::declared_fields::{DeclaredState, check_any_version, check_queried_fields};
+use super::definition::{IndexField, check_path, is_time_field};
+use super::index_choice::{IndexChoice, choose_index, needed_index, parse_order};
+use super::query::{check_without_rules, comparing_times};
 use crate::catalog::Class;
 use crate::error::{Code, Problem};
-use crate::id::FieldKey;
+use crate::id::{FieldKey, ObjectId};
 use crate::limits::{
-    FIELD_KEY_BYTES_MAX, INDEX_FIELDS_MAX, QUERY_CONDITIONS_MAX, QUERY_FIELDS_MAX,
-    QUERY_POSITION_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
+    FIELD_KEY_BYTES_MAX, FILTER_CONDITIONS_MAX, INDEX_FIELDS_MAX, QUERY_CONDITIONS_MAX,
+    QUERY_FIELDS_MAX, QUERY_ITEMS_MAX, QUERY_POSITION_BYTES_MAX,
 };
 use crate::version::{ClusterVersion, Feature};
-use crate::wire::{Condition, QueryMatch, QueryObjects};
+use crate::wire::{
+    Aggregates, ComparedField, Condition, Filter, ListedObject, ListedObjects, QueryMatch,
+    QueryObjects,
+};
 
 /// Length of an order: the fields of an index, each with a sign and a comma.
 const ORDER_BYTES_MAX: usize = INDEX_FIELDS_MAX * (FIELD_KEY_BYTES_MAX + 2);
-/// Length of the name that an error suggests for an index.
-const SUGGESTED_NAME_BYTES_MAX: usize = 40;
 
 /// A query for objects of a class. It is not checked yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,6 +37,12 @@ pub struct ObjectQuery {
     pub fields: Vec<String>,
     /// Only objects after this cursor, from [`QueryObjects::end_page`]; empty for all.
     pub after: Bytes,
+    /// Only the objects with these ids, which need no index. An id may be invalid, or repeat.
+    pub ids: Option<Vec<String>>,
+    /// Each object that meets the conditions must also pass it. It needs no index.
+    pub filter: Option<Filter>,
+    /// The number of matching objects to skip.
+    pub offset: u64,
 }
 
 impl ObjectQuery {
@@ -41,67 +50,108 @@ impl ObjectQuery {
     /// members of the result: the partitions, the limit, the consistency and the revision.
     ///
     /// # Errors
-    /// `invalid` for a malformed or oversized part, for one that does not fit the declared state of
-    /// the class, and if no index could fit; `conflict` if it needs a later version than the
-    /// `active` one.
+    /// `invalid` for a malformed or oversized part, and for a part that does not fit the declared
+    /// state of the class; `missing-index` if no index could fit; `conflict` if the query needs a
+    /// later version than the `active` one.
     pub fn plan(self, class: &Class, active: ClusterVersion) -> Result<QueryObjects, Problem> {
+        self.plan_with(class, active, None)
+    }
+
+    /// Like [`Self::plan`], for a query that computes `aggregates`.
+    pub(super) fn plan_with(
+        mut self,
+        class: &Class,
+        active: ClusterVersion,
+        aggregates: Option<Aggregates>,
+    ) -> Result<QueryObjects, Problem> {
         self.check_limits()?;
-        if self.conditions.iter().any(Condition::is_search) {
-            active.require(Feature::WordSearch, "a search for words")?;
+        self.check_version(active, aggregates.is_some())?;
+        if self.ids.is_some() && !self.conditions.is_empty() {
+            self.filter = Some(Filter {
+                conditions: take(&mut self.conditions),
+                parts: self.filter.take().into_iter().collect(),
+                ..Filter::default()
+            });
         }
 
         let indexes = &class.settings.indexes;
         let state = DeclaredState::new(class.state.as_ref());
-        let conditions = self.conditions.into_iter().map(|condition| {
-            if is_time_field(indexes, &condition.field) || state.has_times_in(&condition.field) {
-                comparing_times(condition)
-            } else {
-                Ok(condition)
-            }
-        });
-        let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
+        let has_times = |path: &str| is_time_field(indexes, path) || state.has_times_in(path);
+        let conditions = with_times(self.conditions, &has_times)?;
         let order = parse_order(&self.order);
         check_queried_fields(class, &state, &conditions, &order, &self.fields)?;
-
-        let IndexChoice {
-            mut index,
-            is_reversed,
-            is_scan,
-        } = choose_index(indexes, &conditions, &order)?;
-        if is_scan {
-            state.add_times(&mut index);
+        if let Some(filter) = &mut self.filter {
+            check_filter(filter, class, &state, &has_times)?;
         }
-        let mut computed_fields = Vec::new();
-        if active.has(Feature::IndexRules) {
-            let computed = self.fields.iter().filter(|key| class.computes(key));
-            computed_fields.extend(computed.cloned());
-            if is_scan {
-                let rules = index.parsed_fields().map(|field| class.scan_rule(field));
-                index.rules = rules.collect();
+        if let Some(aggregates) = &aggregates {
+            check_any_version(class, &state, |state| state.check_aggregates(aggregates))?;
+        }
+
+        let aggregated: Vec<&str> = aggregates.iter().flat_map(Aggregates::paths).collect();
+        let mut choice = match &self.ids {
+            Some(_) => IndexChoice {
+                index: needed_index(indexes, &[], &order)?,
+                ..IndexChoice::default()
+            },
+            None => choose_index(indexes, &conditions, &order, &aggregated)?,
+        };
+        if choice.is_scan || self.ids.is_some() {
+            state.add_times(&mut choice.index);
+            if active.has(Feature::IndexRules) {
+                let rules = choice.index.parsed_fields().map(|it| class.scan_rule(it));
+                choice.index.rules = rules.collect();
             }
         }
-        if !index.has_rules() {
-            conditions.iter().try_for_each(check_without_rules)?;
+        if !choice.index.has_rules() {
+            let mut all = conditions.iter().flat_map(Condition::alternatives);
+            all.try_for_each(|condition| check_without_rules(&condition))?;
         }
 
+        let filtered = self.filter.iter().flat_map(Filter::all_conditions);
+        let paths: BTreeSet<&str> = filtered.map(|it| &*it.field).chain(aggregated).collect();
+        let compared = paths.into_iter().map(|path| {
+            check_path(path).map_err(invalid)?;
+            Ok(ComparedField {
+                path: path.to_owned(),
+                is_time: has_times(path),
+                rule: class.scan_rule(IndexField::ascending(path)),
+            })
+        });
+        let is_computed = |key: &&String| active.has(Feature::IndexRules) && class.computes(key);
         let mut plan = QueryObjects {
             class: class.name.clone(),
-            index,
+            index: choice.index,
             conditions,
-            is_reversed,
-            is_scan,
+            is_reversed: choice.is_reversed,
+            is_scan: choice.is_scan,
+            is_merged: choice.is_merged,
+            computed_fields: self.fields.iter().filter(is_computed).cloned().collect(),
             fields: self.fields,
-            computed_fields,
+            compared: compared.collect::<Result<_, Problem>>()?,
+            listed: self.ids.as_deref().map(listed_objects).map(Box::new),
+            filter: self.filter.map(Box::new),
+            aggregates: aggregates.map(Box::new),
             ..QueryObjects::default()
         };
-        if !self.after.is_empty() {
-            let position = self.after.strip_suffix(&plan.order_checksum()).ok_or_else(|| {
-                invalid("the cursor is from another order or search, or from before a change of the class's indexes".to_owned())
-                    .hint("begin the query again, without the cursor")
-            })?;
-            plan.after = self.after.slice(..position.len());
-        }
+        plan.after = plan.position_of(&self.after)?;
         Ok(plan)
+    }
+
+    /// Checks that all hosts know the operators of the query.
+    fn check_version(&self, active: ClusterVersion, is_aggregate: bool) -> Result<(), Problem> {
+        if self.conditions.iter().any(Condition::is_search) {
+            active.require(Feature::WordSearch, "a search for words")?;
+        }
+        let has_alternatives = (self.conditions.iter()).any(|it| it.operator().has_alternatives());
+        let operators = [
+            (has_alternatives, "a query with `in` or `has_any`"),
+            (self.ids.is_some(), "a query with `ids` or `include`"),
+            (self.filter.is_some(), "a query with `filter`"),
+            (self.offset > 0, "a query with `offset`"),
+            (is_aggregate, "a query with `aggregate`"),
+        ];
+        let mut used = operators.into_iter().filter(|(is_used, _)| *is_used);
+        used.try_for_each(|(_, user)| active.require(Feature::QueryOperators, user))
     }
 
     /// Checks the limits that need no class.
@@ -109,7 +159,11 @@ impl ObjectQuery {
     /// # Errors
     /// `invalid`
     pub fn check_limits(&self) -> Result<(), Problem> {
+        let ids = self.ids.as_ref().map_or(0, Vec::len);
+        let filtered = self.filter.as_ref().map_or(0, Filter::size);
         for (what, count, allowed) in [
+            ("ids", ids, QUERY_ITEMS_MAX),
+            ("conditions in its filter", filtered, FILTER_CONDITIONS_MAX),
             ("conditions", self.conditions.len(), QUERY_CONDITIONS_MAX),
             ("fields to return", self.fields.len(), QUERY_FIELDS_MAX),
             ("bytes in its order", self.order.len(), ORDER_BYTES_MAX),
@@ -135,7 +189,62 @@ impl ObjectQuery {
     }
 }
 
+/// Makes the conditions on fields with times compare instants.
+fn with_times(
+    conditions: Vec<Condition>,
+    has_times: &impl Fn(&str) -> bool,
+) -> Result<Vec<Condition>, Problem> {
+    let conditions = conditions.into_iter().map(|condition| {
+        if has_times(&condition.field) {
+            comparing_times(condition)
+        } else {
+            Ok(condition)
+        }
+    });
+    conditions.collect()
+}
+
+/// Treats the conditions of a filter like the conditions that an index serves.
+fn check_filter(
+    filter: &mut Filter,
+    class: &Class,
+    state: &DeclaredState,
+    has_times: &impl Fn(&str) -> bool,
+) -> Result<(), Problem> {
+    filter.conditions = with_times(take(&mut filter.conditions), has_times)?;
+    check_queried_fields(class, state, &filter.conditions, &[], &[])?;
+    let mut parts = filter.parts.iter_mut();
+    parts.try_for_each(|part| check_filter(part, class, state, has_times))
+}
+
+/// The distinct ids that an object can have. The sender sets their partitions.
+fn listed_objects(ids: &[String]) -> ListedObjects {
+    let mut seen = BTreeSet::new();
+    let possible = (0..).zip(ids).filter(|(_, id)| ObjectId::parse(id).is_ok());
+    let items = possible.filter(|(_, id)| seen.insert(*id));
+    let items = items.map(|(rank, id)| ListedObject {
+        id: id.clone(),
+        rank,
+        ..ListedObject::default()
+    });
+    ListedObjects {
+        items: items.collect(),
+    }
+}
+
 impl QueryObjects {
+    /// The position in a cursor from [`Self::end_page`]. Both are empty for the first page.
+    fn position_of(&self, cursor: &Bytes) -> Result<Bytes, Problem> {
+        if cursor.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let position = cursor.strip_suffix(&self.order_checksum()).ok_or_else(|| {
+            invalid("the cursor is from another order or search, or from before a change of the class's indexes".to_owned())
+                .hint("begin the query again, without the cursor")
+        })?;
+        Ok(cursor.slice(..position.len()))
+    }
+
     /// Turns the position of the last object of a page into the cursor of the next page.
     ///
     /// A position has a meaning only in the index and the direction that it is from, and a
@@ -161,56 +270,17 @@ impl QueryObjects {
             let values: BTreeMap<_, _> = selecting.map(|it| (&it.field, &it.value)).collect();
             text.push_str(&serde_json::json!(values).to_string());
         }
+        if self.is_merged {
+            let selecting = self
+                .conditions
+                .iter()
+                .filter(|it| it.operator().selects_one_value() || it.operator().has_alternatives());
+            text.extend(["merged after ", &selecting.count().to_string()]);
+        }
+        if self.listed.is_some() {
+            text.push_str("listed");
+        }
         xxh3_64(text.as_bytes()).to_be_bytes()
-    }
-
-    /// The error of a scan that exceeds its limits in a partition. The hint is the index to
-    /// declare.
-    pub fn scan_too_large(&self) -> Problem {
-        invalid(format!(
-            "the class has no index for this query, and a partition has too much to scan: more \
-             than {SCAN_OBJECTS_MAX} objects, or {SCAN_BYTES_MAX} bytes to compare"
-        ))
-        .hint(self.index_to_declare())
-    }
-
-    /// The error of a guest's query that needs a scan and does not allow one. It would work while
-    /// the class is small, and then fail for all callers at once.
-    pub fn scan_not_allowed(&self) -> Problem {
-        let mut detail = "the class has no index for this query".to_owned();
-        if self.is_search() {
-            detail.push_str(", with the searched field in its `words`");
-        }
-        invalid(detail).hint(format!(
-            "{}\nor, if the class stays small, give the query the option `scan`",
-            self.index_to_declare()
-        ))
-    }
-
-    /// A hint with the lines of the manifest that declare the index of a scan.
-    fn index_to_declare(&self) -> String {
-        let Self { class, index, .. } = self;
-        let fields = &index.fields;
-        if fields.is_empty() {
-            return format!("give {class} any [[class.index]] in its manifest");
-        }
-
-        let parts = fields
-            .iter()
-            .flat_map(|field| field.split(|c: char| !c.is_ascii_alphanumeric()));
-        let parts: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
-        let verb = if self.is_search() { "search" } else { "by" };
-        let name = [verb, &parts.join("-")].join("-").to_lowercase();
-        let name = crate::text::truncated(&name, SUGGESTED_NAME_BYTES_MAX);
-        let name = name.trim_end_matches('-');
-
-        let mut lines = format!("[[class.index]]\nname = {name:?}\nfields = {fields:?}");
-        for (key, paths) in [("times", &index.times), ("words", &index.words)] {
-            if !paths.is_empty() {
-                lines = format!("{lines}\n{key} = {paths:?}");
-            }
-        }
-        format!("add these lines to the class {class} in its manifest:\n{lines}")
     }
 }
 
@@ -256,7 +326,7 @@ mod tests {
             conditions: vec![parse_condition("due>5").unwrap()],
             order: "-due".into(),
             fields: vec!["status".into()],
-            after: Bytes::new(),
+            ..ObjectQuery::default()
         };
         let mut page = [QueryMatch {
             position: Bytes::from_static(b"p"),

@@ -1,15 +1,13 @@
-//! Reads the conditions and the order of a query, and finds the index that has its objects in one
-//! range. Without such an index, the query is a scan.
-
-use std::collections::BTreeSet;
+//! Reads and checks the conditions of a query.
 
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
-use super::definition::{IndexField, check_fields, is_time_field};
 use super::time::IndexTime;
-use crate::catalog::Index;
 use crate::error::{Code, Problem};
-use crate::limits::{FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, INDEX_VALUE_BYTES_MAX};
+use crate::limits::{
+    FIELD_KEY_BYTES_MAX, INDEX_TEXT_BYTES_MAX, INDEX_VALUE_BYTES_MAX, QUERY_ALTERNATIVES_MAX,
+};
 use crate::scalar::Scalar;
 use crate::wire::{Condition, ConditionOperator};
 
@@ -31,17 +29,6 @@ const EXPONENT_DIGITS_MAX: usize = 9;
 /// Length of a condition's value as JSON, where an escape takes up to 6 bytes for one.
 const VALUE_JSON_BYTES_MAX: usize = 8 * INDEX_VALUE_BYTES_MAX;
 
-/// How a query reads an index.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct IndexChoice {
-    /// The index.
-    pub(super) index: Index,
-    /// From its end to its beginning.
-    pub(super) is_reversed: bool,
-    /// The class does not have the index.
-    pub(super) is_scan: bool,
-}
-
 impl Condition {
     /// A condition that compares a field with a value in JSON.
     ///
@@ -52,6 +39,9 @@ impl Condition {
         operator: ConditionOperator,
         json: &str,
     ) -> Result<Self, Problem> {
+        if operator.has_alternatives() {
+            return checked_alternatives(field, operator, json);
+        }
         let condition = checked_condition(field, operator, json)?;
         let is_text = matches!(Scalar::of_field(json.as_bytes(), ""), Scalar::Text(_));
         let fault = if serde_json::from_str::<IgnoredAny>(json).is_err() {
@@ -73,6 +63,24 @@ impl Condition {
         } else {
             Scalar::of_field(self.value.as_bytes(), "")
         }
+    }
+
+    /// For `in` and `has_any`, the conditions with `=` or `has` of which one must hold. For any
+    /// other operator, the condition itself.
+    pub fn alternatives(&self) -> Vec<Self> {
+        let operator = match self.operator() {
+            ConditionOperator::In => ConditionOperator::Equal,
+            ConditionOperator::HasAny => ConditionOperator::Has,
+            _ => return vec![self.clone()],
+        };
+        let values: Vec<&RawValue> = serde_json::from_str(&self.value).unwrap_or_default();
+        let alternative = |value: &RawValue| Self {
+            field: self.field.clone(),
+            operator: operator as i32,
+            value: value.get().to_owned(),
+            is_time: self.is_time,
+        };
+        values.into_iter().map(alternative).collect()
     }
 
     /// Whether it searches for words.
@@ -119,6 +127,30 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
         );
     };
     checked_condition(field, operator, value)
+}
+
+/// A condition with `in` or `has_any` within the limits.
+fn checked_alternatives(
+    field: &str,
+    operator: ConditionOperator,
+    json: &str,
+) -> Result<Condition, Problem> {
+    let null = checked_condition(field, operator, "null")?;
+    let values: Vec<&RawValue> = serde_json::from_str(json)
+        .map_err(|_| impossible(format!("the alternatives for {field} must be an array")))?;
+    if values.len() > QUERY_ALTERNATIVES_MAX {
+        return Err(impossible(format!(
+            "the condition for {field} has {} alternatives; {QUERY_ALTERNATIVES_MAX} are allowed",
+            values.len()
+        )));
+    }
+    for value in values {
+        checked_condition(field, operator, value.get())?;
+    }
+    Ok(Condition {
+        value: json.to_owned(),
+        ..null
+    })
 }
 
 /// A condition within the limits. `value` is written like that of a field.
@@ -211,7 +243,15 @@ fn is_unambiguous(field: &str, value: &str) -> bool {
 /// # Errors
 /// `invalid` for a prefix of a time, and for a value that is neither a time nor `null`.
 pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem> {
-    let Condition { field, value, .. } = &condition;
+    condition.alternatives().iter().try_for_each(check_time)?;
+    Ok(Condition {
+        is_time: true,
+        ..condition
+    })
+}
+
+fn check_time(condition: &Condition) -> Result<(), Problem> {
+    let Condition { field, value, .. } = condition;
     if condition.operator().takes_text() {
         let hint = format!("use a range, as in {field}>=2026-12-01 and {field}<2027-01-01");
         return Err(impossible(format!(
@@ -227,10 +267,7 @@ pub(super) fn comparing_times(condition: Condition) -> Result<Condition, Problem
                 .hint("write 2026-12-24 or 2026-12-24T18:00:00+01:00; in a URL, + is %2B"),
         );
     }
-    Ok(Condition {
-        is_time: true,
-        ..condition
-    })
+    Ok(())
 }
 
 /// Checks that an index without rules compares all stored values exactly with that of a condition.
@@ -251,165 +288,6 @@ pub(super) fn check_without_rules(condition: &Condition) -> Result<(), Problem> 
         "the condition for {field} has {fault}, which an index of an earlier release cannot compare"
     );
     Err(impossible(detail).hint("run `oprc cluster finalize`, and deploy the class again"))
-}
-
-/// Reads the order of a query, such as `-due,name`.
-pub(super) fn parse_order(text: &str) -> Vec<IndexField<'_>> {
-    text.split(',')
-        .filter(|field| !field.is_empty())
-        .map(IndexField::parse)
-        .collect()
-}
-
-/// Finds an index that has the objects of a query in one range, in the order of the query. Without
-/// an `order`, the objects are ordered by the field that has a range, and then like the index. If
-/// the class has no such index, returns the one that it would need, for a scan.
-///
-/// # Errors
-/// `invalid` if no index can have them.
-pub(super) fn choose_index(
-    indexes: &[Index],
-    conditions: &[Condition],
-    order: &[IndexField<'_>],
-) -> Result<IndexChoice, Problem> {
-    let is_has = |condition: &&Condition| condition.operator() == ConditionOperator::Has;
-    if conditions.iter().filter(is_has).count() > 1 {
-        return Err(
-            impossible("a query can have one condition with `has`".to_owned())
-                .hint("return the other list with each object, and check it there"),
-        );
-    }
-    let (equal, ranged): (Vec<&Condition>, Vec<&Condition>) = conditions
-        .iter()
-        .partition(|condition| condition.operator().selects_one_value());
-    let equal: Vec<IndexField<'_>> = equal
-        .into_iter()
-        .map(|condition| IndexField {
-            is_words: condition.is_search(),
-            ..IndexField::ascending(&condition.field)
-        })
-        .collect();
-    let ranged: BTreeSet<&str> = ranged
-        .into_iter()
-        .map(|condition| condition.field.as_str())
-        .collect();
-    for (position, IndexField { path, .. }) in equal.iter().enumerate() {
-        if equal[..position].iter().any(|it| it.path == *path) || ranged.contains(path) {
-            return Err(impossible(format!(
-                "{path} has a condition with =, `has` or `search`, and another one"
-            ))
-            .hint("give the field one such condition; one search can have several words"));
-        }
-    }
-    if let Some(searched) = equal.iter().find(|it| it.is_words && is_in(order, it.path)) {
-        let path = searched.path;
-        return Err(impossible(format!(
-            "{path} is searched, so it cannot order the objects"
-        ))
-        .hint("store a copy of the text in another field of the index, and order by that"));
-    }
-    if ranged.len() > 1 {
-        let fields = ranged.into_iter().collect::<Vec<_>>().join(" and ");
-        return Err(impossible(format!(
-            "{fields} have ranges; a query can have ranges of one field"
-        )));
-    }
-    // A field with a single value does not order the objects.
-    let mut order: Vec<IndexField<'_>> = order
-        .iter()
-        .copied()
-        .filter(|field| !is_in(&equal, field.path))
-        .collect();
-    if let Some(&path) = ranged.first() {
-        match order.first() {
-            None => order.push(IndexField::ascending(path)),
-            Some(first) if first.path == path => {}
-            Some(_) => {
-                return Err(impossible(format!(
-                    "{path} has a range, so the order must begin with it"
-                )));
-            }
-        }
-    }
-    for index in indexes {
-        if let Some(is_reversed) = is_reversed(index, &equal, &order) {
-            return Ok(IndexChoice {
-                index: index.clone(),
-                is_reversed,
-                is_scan: false,
-            });
-        }
-    }
-    Ok(IndexChoice {
-        index: needed_index(indexes, &equal, &order)?,
-        is_reversed: false,
-        is_scan: true,
-    })
-}
-
-/// The index that fits a query. It has no name, and no fields if the query has neither conditions
-/// nor an order.
-///
-/// # Errors
-/// `invalid` if a manifest cannot declare it. So a query that works as a scan also works when the
-/// class has grown.
-fn needed_index(
-    indexes: &[Index],
-    equal: &[IndexField<'_>],
-    order: &[IndexField<'_>],
-) -> Result<Index, Problem> {
-    let mut index = Index::default();
-    for IndexField {
-        path,
-        is_descending,
-        is_words,
-        ..
-    } in equal.iter().chain(order).copied()
-    {
-        if path.starts_with('-') {
-            return Err(impossible(format!(
-                "no index can serve this query: the field {path:?} begins with -"
-            )));
-        }
-        index
-            .fields
-            .push(format!("{}{path}", if is_descending { "-" } else { "" }));
-        if is_time_field(indexes, path) {
-            index.times.push(path.to_owned());
-        }
-        if is_words {
-            index.words.push(path.to_owned());
-        }
-    }
-    if !index.fields.is_empty() {
-        check_fields(&index.fields)
-            .map_err(|error| impossible(format!("no index can serve this query: {error}")))?;
-    }
-    Ok(index)
-}
-
-/// Whether a query reads the index from its end; `None` if the index does not fit.
-fn is_reversed(index: &Index, equal: &[IndexField<'_>], order: &[IndexField<'_>]) -> Option<bool> {
-    let fields: Vec<IndexField<'_>> = index.parsed_fields().collect();
-    let (first, rest) = fields.split_at_checked(equal.len())?;
-    let sorted = rest.get(..order.len())?;
-    let is_reversed = sorted
-        .iter()
-        .zip(order)
-        .any(|(own, wanted)| own.is_descending != wanted.is_descending);
-    let is_sorted = sorted.iter().zip(order).all(|(own, wanted)| {
-        own.path == wanted.path && (own.is_descending != wanted.is_descending) == is_reversed
-    });
-    let is_selected = |own: &IndexField<'_>| {
-        let mut equal = equal.iter();
-        equal.any(|wanted| (wanted.path, wanted.is_words) == (own.path, own.is_words))
-    };
-    let fits = is_sorted && first.iter().all(is_selected) && !sorted.iter().any(|it| it.is_words);
-    fits.then_some(is_reversed)
-}
-
-fn is_in(fields: &[IndexField<'_>], path: &str) -> bool {
-    fields.iter().any(|field| field.path == path)
 }
 
 fn impossible(detail: String) -> Problem {
@@ -502,110 +380,5 @@ mod tests {
                 .detail
                 .contains("4097 bytes; 4096 are allowed")
         );
-    }
-
-    /// The name of the index for a query, with a `-` if it is read from its end; the fields of a
-    /// scan; or the problem.
-    fn choose(conditions: &[&str], order: &str) -> String {
-        let index = |name: &str, fields: &[&str]| Index {
-            name: name.into(),
-            fields: fields.iter().copied().map(str::to_owned).collect(),
-            ..Index::default()
-        };
-        let indexes = [
-            index("status", &["status", "due", "-size"]),
-            index("owner", &["owner", "status"]),
-            index("due", &["-due"]),
-            Index {
-                words: vec!["text".into()],
-                ..index("text", &["team", "text", "due"])
-            },
-        ];
-        let conditions: Vec<_> = conditions
-            .iter()
-            .map(|text| parse_condition(text).unwrap())
-            .collect();
-        match choose_index(&indexes, &conditions, &parse_order(order)) {
-            Ok(IndexChoice {
-                index,
-                is_scan: true,
-                ..
-            }) => format!("scan [{}]", index.fields.join(" ")),
-            Ok(IndexChoice {
-                index, is_reversed, ..
-            }) => {
-                format!("{}{}", if is_reversed { "-" } else { "" }, index.name)
-            }
-            Err(problem) => format!("{} {}", problem.detail, problem.hint),
-        }
-    }
-
-    #[test]
-    fn index_has_the_conditions_first_and_then_the_order() {
-        for (conditions, order, chosen) in [
-            (&["status=open"][..], "", "status"),
-            (&["status=open"], "due", "status"),
-            (&["status=open"], "-due", "-status"),
-            (&["status=open"], "-due,size", "-status"),
-            (&["status=open"], "status,due,-size", "status"),
-            (&["status=open", "due>1", "due<=5"], "", "status"),
-            (&["status=open", "due>1"], "-due", "-status"),
-            (&["status=open", "owner=al"], "", "owner"),
-            (&["status@=open"], "-due", "-status"),
-            (&["status^=o"], "", "status"),
-            (&[], "due", "-due"),
-            (&["due>1"], "", "-due"),
-            (&[], "-due", "due"),
-            (&[], "", "status"),
-            (&["text~=a", "team=b"], "-due", "-text"),
-            (&["text~=a", "team@=b", "due>1"], "", "text"),
-            (&["team=b"], "", "text"),
-        ] {
-            assert_eq!(choose(conditions, order), chosen, "{conditions:?} {order}");
-        }
-    }
-
-    #[test]
-    fn query_without_an_index_is_a_scan() {
-        assert_eq!(choose(&["size=1"], ""), "scan [size]");
-        assert_eq!(choose(&["owner=al", "due<5"], ""), "scan [owner due]");
-        assert_eq!(
-            choose(&["status=open"], "due,size"),
-            "scan [status due size]"
-        );
-        assert_eq!(choose(&[], "size,-due"), "scan [size -due]");
-        assert_eq!(choose(&["status~=a"], ""), "scan [status]");
-        assert_eq!(choose(&["team=a", "text=b"], ""), "scan [team text]");
-        assert_eq!(choose(&["team=a"], "text"), "scan [team text]");
-    }
-
-    #[test]
-    fn scan_needs_fields_that_an_index_can_have() {
-        assert_eq!(choose(&["a=1", "b=1"], "c,d"), "scan [a b c d]");
-        for (conditions, order, error) in [
-            (&["a=1", "b=1"][..], "c,d,e", "it has 5 fields"),
-            (&["-a=1"], "", "begins with -"),
-            (&["a#b=1"], "", "begins with a slash"),
-            (&[], "a,-a", "twice"),
-        ] {
-            let problem = choose(conditions, order);
-            assert!(
-                problem.starts_with("no index can serve") && problem.contains(error),
-                "{problem}"
-            );
-        }
-    }
-
-    #[test]
-    fn query_without_a_single_range_is_rejected() {
-        assert!(
-            choose(&["a=1", "a=2"], "")
-                .contains("a has a condition with =, `has` or `search`, and another one")
-        );
-        assert!(choose(&["a>1", "a=2"], "").contains("and another one"));
-        assert!(choose(&["a@=1", "b@=2"], "").contains("one condition with `has`"));
-        assert!(choose(&["a>1", "b>2"], "").contains("a and b have ranges"));
-        assert!(choose(&["a~=x"], "a").contains("cannot order"));
-        assert!(choose(&["a>1"], "b").contains("the order must begin with it"));
     }
 }

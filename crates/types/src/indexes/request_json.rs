@@ -1,40 +1,39 @@
 //! Reads the JSON form of a query, which guests, REST and gRPC share. A new operator or member is
 //! added here, and changes no WIT or proto file.
 
-use std::borrow::Cow;
-use std::collections::BTreeSet;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use super::{ObjectQuery, QueryOutput, QueryRequest};
+use super::conditions_json::{conditions, distinct_members, filter};
+use super::{Aggregation, Include, ObjectQuery, QueryOutput, QueryRequest};
 use crate::error::{Code, Problem, excerpt};
-use crate::json::JsonMembers;
-use crate::limits::{KIB, QUERY_ITEMS_MAX};
-use crate::wire::{Condition, ConditionOperator};
+use crate::limits::{KIB, QUERY_ITEMS_MAX, QUERY_OFFSET_MAX};
 
 /// The members of a request, for errors.
-const MEMBERS: &str = "where, order, fields, limit, after, count, scan, snapshot";
-
-/// The operators in `where`, by their names.
-const OPERATORS: [(&str, ConditionOperator); 9] = [
-    ("eq", ConditionOperator::Equal),
-    ("ne", ConditionOperator::NotEqual),
-    ("lt", ConditionOperator::Less),
-    ("lte", ConditionOperator::AtMost),
-    ("gt", ConditionOperator::Greater),
-    ("gte", ConditionOperator::AtLeast),
-    ("starts_with", ConditionOperator::Prefix),
-    ("has", ConditionOperator::Has),
-    ("search", ConditionOperator::Search),
+const MEMBERS: [&str; 13] = [
+    "where",
+    "ids",
+    "filter",
+    "order",
+    "fields",
+    "include",
+    "offset",
+    "limit",
+    "after",
+    "count",
+    "aggregate",
+    "scan",
+    "snapshot",
 ];
+/// The members that only a request for objects can have.
+const PAGE_MEMBERS: [&str; 5] = ["fields", "include", "offset", "limit", "after"];
 
 impl QueryRequest {
     /// Size of the JSON text of a request.
-    pub const JSON_BYTES_MAX: usize = 128 * KIB;
+    pub const JSON_BYTES_MAX: usize = 512 * KIB;
 
     /// Parses a request such as `{"where": {"total": {"gte": 5}}, "order": ["-total"]}`. Numbers
     /// keep their exact text. A member of the request that is `null` counts as absent.
@@ -43,6 +42,15 @@ impl QueryRequest {
     /// `invalid` for malformed JSON, for an unknown member, for a repeated member or field, and for
     /// a part that exceeds its limit.
     pub fn from_json(json: &[u8]) -> Result<Self, Problem> {
+        Self::parse(json, false)
+    }
+
+    /// Like [`Self::from_json`], but the query may scan unless it says otherwise.
+    pub fn from_client_json(json: &[u8]) -> Result<Self, Problem> {
+        Self::parse(json, true)
+    }
+
+    fn parse(json: &[u8], may_scan: bool) -> Result<Self, Problem> {
         if json.len() > Self::JSON_BYTES_MAX {
             return Err(invalid(format!(
                 "the query has {} bytes; {} are allowed",
@@ -54,80 +62,67 @@ impl QueryRequest {
         if json.trim_ascii().is_empty() {
             return Err(invalid("the query is empty".to_owned()).hint("`{}` finds all objects"));
         }
-        let mut query = ObjectQuery::default();
+
+        let mut request = Self::new(ObjectQuery::default(), QueryOutput::Objects(None), may_scan);
         let mut limit = None;
-        let (mut is_count, mut may_scan, mut is_unchecked) = (false, false, false);
+        let mut totals = Vec::new();
+        let mut page_member = None;
         for (name, value) in distinct_members(json, "the query")? {
-            let flag =
-                || member::<bool>(&name, value, "true or false").map(Option::unwrap_or_default);
-            let names = || member::<Vec<String>>(&name, value, "an array of field names");
-            match &*name {
+            let Some(name) = MEMBERS.into_iter().find(|known| *known == name) else {
+                return Err(invalid(format!(
+                    "the query has the unknown member {:?}; the members are {}",
+                    excerpt(&name),
+                    MEMBERS.join(", ")
+                )));
+            };
+            if value.get() == "null" {
+                continue;
+            }
+            if PAGE_MEMBERS.contains(&name) && !matches!(value.get(), "[]" | "{}" | "0") {
+                page_member = Some(name);
+            }
+
+            let query = &mut request.query;
+            let flag = || member::<bool>(name, value, "true or false");
+            let names = || member::<Vec<String>>(name, value, "an array of field names");
+            match name {
                 "where" => query.conditions = conditions(value)?,
-                "order" => query.order = order(&names()?.unwrap_or_default())?,
-                "fields" => query.fields = names()?.unwrap_or_default(),
-                "limit" => limit = checked_limit(value)?,
+                "ids" => query.ids = Some(member(name, value, "an array of strings")?),
+                "filter" => query.filter = Some(filter(value, 1)?).filter(|it| !it.is_empty()),
+                "order" => query.order = order(&names()?)?,
+                "fields" => query.fields = names()?,
+                "include" => request.includes = Include::from_json(value)?,
+                "offset" => query.offset = number(name, value, 0, QUERY_OFFSET_MAX)?,
+                "limit" => limit = Some(number(name, value, 1, QUERY_ITEMS_MAX as u64)? as usize),
                 "after" => query.after = cursor(value)?,
-                "count" => is_count = flag()?,
-                "scan" => may_scan = flag()?,
-                "snapshot" => is_unchecked = flag()?,
-                _ => {
-                    return Err(invalid(format!(
-                        "the query has the unknown member {:?}; the members are {MEMBERS}",
-                        excerpt(&name)
-                    )));
-                }
+                "count" => totals.extend(flag()?.then_some(QueryOutput::Count(u64::MAX))),
+                "aggregate" => totals.push(QueryOutput::Aggregate(Aggregation::from_json(value)?)),
+                "scan" => request.may_scan = flag()?,
+                _ => request.is_unchecked = flag()?,
             }
         }
-        query.check_limits()?;
+        Include::request_keys(&mut request.includes, &mut request.query.fields);
+        request.query.check_limits()?;
 
-        let output = if is_count {
-            check_countable(&query, limit)?;
-            QueryOutput::Count(u64::MAX)
-        } else {
-            QueryOutput::Objects(limit)
+        request.output = match (totals.pop(), page_member) {
+            (None, _) => QueryOutput::Objects(limit),
+            (Some(_), Some(name)) => {
+                return Err(invalid(format!(
+                    "a query with `count` or `aggregate` covers all matches, so it cannot have `{name}`"
+                )));
+            }
+            (Some(_), None) if !totals.is_empty() => {
+                let detail = "a query cannot have both `count` and `aggregate`".to_owned();
+                return Err(invalid(detail).hint("each group of an aggregate has its `count`"));
+            }
+            (Some(total), None) => total,
         };
-        Ok(Self {
-            query,
-            output,
-            may_scan,
-            is_unchecked,
-        })
+        Ok(request)
     }
 }
 
-/// The members of a JSON object in their order, with unparsed values.
-type Members<'a> = Vec<(Cow<'a, str>, &'a RawValue)>;
-
-/// Parses a JSON object. `subject` names the object in errors.
-fn members<'a>(json: &'a [u8], subject: &str) -> Result<Members<'a>, Problem> {
-    match serde_json::from_slice(json) {
-        Ok(JsonMembers(members)) => Ok(members),
-        Err(error) if error.is_data() && !json.trim_ascii_start().starts_with(b"{") => {
-            Err(invalid(format!("{subject} must be a JSON object")))
-        }
-        Err(error) => Err(invalid(format!("{subject} is malformed: {error}"))),
-    }
-}
-
-/// Like [`members`], but a repeated name is an error: parsers disagree about which value counts.
-fn distinct_members<'a>(json: &'a [u8], subject: &str) -> Result<Members<'a>, Problem> {
-    let members = members(json, subject)?;
-    let mut seen = BTreeSet::new();
-    if let Some((name, _)) = members.iter().find(|(name, _)| !seen.insert(name.clone())) {
-        return Err(invalid(format!(
-            "{subject} has the member {:?} twice",
-            excerpt(name)
-        )));
-    }
-    Ok(members)
-}
-
-/// Parses a member of the request; `None` for `null`. `expected` describes the type `T`.
-fn member<T: DeserializeOwned>(
-    name: &str,
-    value: &RawValue,
-    expected: &str,
-) -> Result<Option<T>, Problem> {
+/// Parses a member of the request. `expected` describes the type `T`.
+fn member<T: DeserializeOwned>(name: &str, value: &RawValue, expected: &str) -> Result<T, Problem> {
     serde_json::from_str(value.get()).map_err(|_| wrong_member(name, value, expected))
 }
 
@@ -136,49 +131,6 @@ fn wrong_member(name: &str, value: &RawValue, expected: &str) -> Problem {
         "`{name}` of the query must be {expected}, not {}",
         excerpt(value.get())
     ))
-}
-
-/// Parses `where`, which maps each field to a value or to an object of operators. An operator can
-/// repeat, as in `{"ne": "a", "ne": "b"}`, and an object must then meet each of these conditions.
-fn conditions(fields: &RawValue) -> Result<Vec<Condition>, Problem> {
-    let mut conditions = Vec::new();
-    if fields.get() == "null" {
-        return Ok(conditions);
-    }
-    for (field, wanted) in distinct_members(fields.get().as_bytes(), "`where` of the query")? {
-        let wanted = wanted.get();
-        if !wanted.starts_with('{') {
-            conditions.push(Condition::from_json(
-                &field,
-                ConditionOperator::Equal,
-                wanted,
-            )?);
-            continue;
-        }
-
-        let subject = format!("the condition for {}", excerpt(&field));
-        let comparisons = members(wanted.as_bytes(), &subject)?;
-        if comparisons.is_empty() {
-            // It would match all objects, which is rarely what its author meant.
-            return Err(operator_error(&subject, "no operator"));
-        }
-        for (name, value) in comparisons {
-            let Some((_, operator)) = OPERATORS.iter().find(|(known, _)| *known == name) else {
-                let fault = format!("the unknown operator {:?}", excerpt(&name));
-                return Err(operator_error(&subject, &fault));
-            };
-            conditions.push(Condition::from_json(&field, *operator, value.get())?);
-        }
-    }
-    Ok(conditions)
-}
-
-fn operator_error(subject: &str, fault: &str) -> Problem {
-    let names = OPERATORS.map(|(name, _)| name).join(", ");
-    invalid(format!("{subject} has {fault}; the operators are {names}")).hint(
-        "an object must meet all conditions, so alternatives need one query each; name a \
-             member of a record as in \"address#/city\"",
-    )
 }
 
 /// Joins the elements of `order` to an [`ObjectQuery::order`].
@@ -192,38 +144,24 @@ fn order(fields: &[String]) -> Result<String, Problem> {
     }
 }
 
-fn checked_limit(value: &RawValue) -> Result<Option<usize>, Problem> {
-    let limit = serde_json::from_str::<Option<usize>>(value.get()).ok();
-    let is_allowed = |limit: usize| (1..=QUERY_ITEMS_MAX).contains(&limit);
-    limit.filter(|it| it.is_none_or(is_allowed)).ok_or_else(|| {
-        let expected = format!("a whole number from 1 to {QUERY_ITEMS_MAX}");
-        wrong_member("limit", value, &expected)
+fn number(name: &str, value: &RawValue, least: u64, most: u64) -> Result<u64, Problem> {
+    let number = serde_json::from_str(value.get()).ok();
+    (number.filter(|it| (least..=most).contains(it))).ok_or_else(|| {
+        wrong_member(
+            name,
+            value,
+            &format!("a whole number from {least} to {most}"),
+        )
     })
 }
 
 fn cursor(value: &RawValue) -> Result<Bytes, Problem> {
     let expected = "the cursor in `next` of the previous result";
-    let text: String = member("after", value, expected)?.unwrap_or_default();
+    let text: String = member("after", value, expected)?;
     let position = URL_SAFE_NO_PAD.decode(text);
     position
         .map(Bytes::from)
         .map_err(|_| wrong_member("after", value, expected))
-}
-
-/// Refuses the members that a count would ignore.
-fn check_countable(query: &ObjectQuery, limit: Option<usize>) -> Result<(), Problem> {
-    let members = [
-        ("order", !query.order.is_empty()),
-        ("fields", !query.fields.is_empty()),
-        ("limit", limit.is_some()),
-        ("after", !query.after.is_empty()),
-    ];
-    match members.into_iter().find(|(_, is_present)| *is_present) {
-        Some((name, _)) => Err(invalid(format!(
-            "a query with `count` counts all matches, so it cannot have `{name}`"
-        ))),
-        None => Ok(()),
-    }
 }
 
 fn invalid(detail: String) -> Problem {
@@ -274,6 +212,7 @@ mod tests {
             order: "-due,name".into(),
             fields: vec!["due".into()],
             after: Bytes::from_static(&[0xfb, 0xff]),
+            ..ObjectQuery::default()
         };
         let expected = QueryRequest {
             is_unchecked: true,
@@ -287,6 +226,11 @@ mod tests {
     #[test]
     fn error_names_the_mistake() {
         let long = format!(r#"{{"where": {{"a": "{}"}}}}"#, "x".repeat(5_000));
+        let deep = format!(
+            r#"{{"filter": {}{{}}{}}}"#,
+            r#"{"$not":"#.repeat(16),
+            "}".repeat(16)
+        );
         let huge = format!("{{{}}}", " ".repeat(QueryRequest::JSON_BYTES_MAX));
         for (json, expected) in [
             ("", "the query is empty"),
@@ -309,6 +253,24 @@ mod tests {
             (r#"{"after": "a+b="}"#, "`after` of the query"),
             (r#"{"scan": 1}"#, "true or false"),
             (r#"{"count": true, "limit": 5}"#, "cannot have `limit`"),
+            (r#"{"count": true, "aggregate": {}}"#, "both"),
+            (r#"{"aggregate": {}, "offset": 1}"#, "cannot have `offset`"),
+            (
+                r#"{"aggregate": {"total": ["a"]}}"#,
+                "unknown field `total`",
+            ),
+            (
+                r#"{"aggregate": {"order": ["sum(a)"]}}"#,
+                "not in its result",
+            ),
+            (r#"{"where": {"$or": []}}"#, "no index can serve"),
+            (r#"{"where": {"a": {"in": 1}}}"#, "must be an array"),
+            (r#"{"where": {"a": {"in": [[1]]}}}"#, "a list or a record"),
+            (r#"{"filter": {"$or": {}}}"#, "an array of filters"),
+            (r#"{"ids": [1]}"#, "an array of strings"),
+            (r#"{"offset": -1}"#, "from 0 to 1000000"),
+            (r#"{"include": {"a": {}}}"#, "missing field `class`"),
+            (&deep, "more than 16 nested levels"),
             (&long, "a value of 5000 bytes"),
             (&huge, "are allowed"),
         ] {

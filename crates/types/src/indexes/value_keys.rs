@@ -14,12 +14,15 @@
 //! In a field with a [rule](FieldRule), texts and numbers are never cut. A decimal has the bytes of
 //! its number, and the case of an ordered enum has the bytes of its position.
 
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
+
 use super::definition::IndexField;
 use super::time::IndexTime;
 use crate::catalog::{Collation, FieldRule};
-use crate::limits::INDEX_TEXT_BYTES_MAX;
-use crate::ordered_text::push_bytes;
-use crate::scalar::Scalar;
+use crate::limits::{INDEX_TEXT_BYTES_MAX, INDEX_VALUE_BYTES_MAX};
+use crate::ordered_text::{ESCAPE, ESCAPED_ZERO, push_bytes};
+use crate::scalar::{Scalar, json_at};
 
 /// The first byte of a missing value.
 pub const NULL: u8 = 0x01;
@@ -60,6 +63,74 @@ pub fn push_prefix(key: &mut Vec<u8>, field: IndexField<'_>, prefix: &str) {
     let collation = field.rule.map_or(Collation::Utf8, FieldRule::collation);
     push_whole_text(key, collation, prefix);
     key.truncate(key.len() - TEXT_END_BYTES);
+}
+
+/// Removes the bytes of the first value from `values`, and returns them. They are inverted if its
+/// field `is_descending`.
+pub fn take_value<'v>(values: &mut &'v [u8], is_descending: bool) -> &'v [u8] {
+    let mut rest = values.iter();
+    let mut bytes = (rest.by_ref()).map(|byte| if is_descending { !*byte } else { *byte });
+    match bytes.next() {
+        Some(BOOL) => drop(bytes.next()),
+        Some(TIME) => drop(bytes.nth(11)),
+        Some(NUMBER) => match bytes.next() {
+            Some(0) => drop(bytes.skip(4).find(|byte| !*byte <= 1)),
+            Some(2) => drop(bytes.skip(4).find(|byte| *byte <= 1)),
+            _ => {}
+        },
+        Some(TEXT) => {
+            while bytes.any(|byte| byte == ESCAPE) && bytes.next() == Some(ESCAPED_ZERO) {}
+            bytes.next();
+        }
+        _ => {}
+    }
+    let (first, rest) = values.split_at(values.len() - rest.len());
+    *values = rest;
+    first
+}
+
+/// The number with these bytes in ascending order. `None` for another type, and for a number with
+/// more than [`INDEX_VALUE_BYTES_MAX`] digits before or after its point.
+pub fn number_of(key: &[u8]) -> Option<BigDecimal> {
+    let [NUMBER, sign, magnitude @ ..] = key else {
+        return None;
+    };
+    if *sign == 1 {
+        return Some(BigDecimal::default());
+    }
+    let mut magnitude = magnitude.to_vec();
+    if *sign == 0 {
+        invert(&mut magnitude);
+    }
+
+    let (exponent, rest) = magnitude.split_first_chunk()?;
+    let exponent = i64::from(i32::from_be_bytes(*exponent) ^ i32::MIN);
+    let (_, digits) = rest.split_last()?;
+    let scale = i64::try_from(digits.len()).ok()? - exponent;
+    if usize::try_from(exponent.max(scale)).ok()? > INDEX_VALUE_BYTES_MAX {
+        return None;
+    }
+    let number = BigDecimal::new(BigInt::parse_bytes(digits, 10)?, scale);
+    Some(if *sign == 0 { -number } else { number })
+}
+
+/// The JSON of the value or element in the `content` of a field that has the bytes `key`, in
+/// ascending order.
+pub fn json_of(key: &[u8], field: IndexField<'_>, content: Option<&[u8]>) -> Option<String> {
+    let has_key = |value: &Scalar<'_>| {
+        let mut own = Vec::new();
+        push_value(&mut own, field, value);
+        own == key
+    };
+    let whole = field.value(content);
+    let document = content.and_then(|content| std::str::from_utf8(content).ok());
+    let stored = document.and_then(|document| json_at(document, field.pointer()));
+    // The stored JSON comes first, because it can have the `$type` of an SDK.
+    let mut written = stored.into_iter().chain(whole.written_elements());
+    match written.find(|json| has_key(&Scalar::of_field(json.as_bytes(), ""))) {
+        Some(json) => Some(json.to_owned()),
+        None => whole.to_json().filter(|_| has_key(&whole)),
+    }
 }
 
 /// Whether a text is a decimal number, such as `-9.50` or `1e3`.
@@ -176,5 +247,60 @@ fn push_number(key: &mut Vec<u8>, text: &str, digits_max: usize) {
     key.push(u8::from(digits.len() > digits_max));
     if is_negative {
         invert(&mut key[begin..]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(json: &str) -> Vec<u8> {
+        let rule = FieldRule::default();
+        let field = IndexField {
+            rule: Some(&rule),
+            ..IndexField::ascending("a")
+        };
+        let mut key = Vec::new();
+        push_value(&mut key, field, &Scalar::of_field(json.as_bytes(), ""));
+        key
+    }
+
+    #[test]
+    fn number_is_read_back_exactly() {
+        for json in ["0", "-0.0", "12.50", "-0.001", "1e300", "-9007199254740993"] {
+            assert_eq!(number_of(&key(json)), json.parse().ok(), "{json}");
+        }
+        for json in ["1e5000", "1e-5000", "\"1\"", "null"] {
+            assert_eq!(number_of(&key(json)), None, "{json}");
+        }
+    }
+
+    #[test]
+    fn value_is_found_as_it_is_written() {
+        let field = IndexField::ascending("a");
+        let tagged = r#"{"$type":"bigint","$value":5}"#;
+        for (content, expected) in [
+            (tagged, Some(tagged)),
+            ("[4, 5.0]", Some("5.0")),
+            ("6", None),
+        ] {
+            let json = json_of(&key("5"), field, Some(content.as_bytes()));
+            assert_eq!(json.as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn values_are_split_in_both_directions() {
+        let keys = ["null", "true", "-1.5", "0", "7", "\"a\\u0000\"", "[1]"].map(key);
+        for is_descending in [false, true] {
+            let mut joined = keys.concat();
+            if is_descending {
+                invert(&mut joined);
+            }
+            let mut rest = &joined[..];
+            for key in &keys {
+                assert_eq!(take_value(&mut rest, is_descending).len(), key.len());
+            }
+        }
     }
 }

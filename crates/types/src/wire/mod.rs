@@ -12,6 +12,7 @@ mod calls;
 mod class_config;
 mod class_storage;
 mod classes;
+mod conditions;
 mod connections;
 mod consistency;
 mod deployments;
@@ -30,6 +31,7 @@ mod objects;
 mod operations;
 mod pairing;
 mod queries;
+mod query_operators;
 mod sessions;
 mod statistics;
 mod task_groups;
@@ -59,6 +61,7 @@ pub use classes::{
     DeployedClasses, DeploymentPlan, FetchComponent, ListVersions, PreviewDeployment, Promotion,
     PruneVersions, PutChunk, ReadChunk, RemoveClass, Revision, Rollback,
 };
+pub use conditions::{Condition, ConditionOperator};
 pub use connections::{
     CloseConnection, ConnectionCall, ConnectionId, ConnectionStep, Notice, NoticeKind,
     ReportConnections,
@@ -72,8 +75,8 @@ pub use deployments::{
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION};
 pub use events::{
-    Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, OutputStart,
-    ReadEvents,
+    Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, LostValues, ObjectAction,
+    OutputStart, ReadEvents,
 };
 pub use grids::{ChangeGrid, CreateGrid, GridChange, RemoveGrid, UpdateGrid};
 pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
@@ -102,9 +105,10 @@ pub use objects::{
 };
 pub use operations::{Answer, AuditedRequest, Op};
 pub use pairing::{Audited, InBackup, InTransaction, Operation, Protocol, answer_to};
-pub use queries::{
-    Condition, ConditionOperator, CountObjects, QueryCount, QueryMatch, QueryObjects, QueryPage,
-    QueryPurpose,
+pub use queries::{CountObjects, QueryCount, QueryMatch, QueryObjects, QueryPage, QueryPurpose};
+pub use query_operators::{
+    Aggregates, ComparedField, Filter, FilterKind, GroupTotals, ListedObject, ListedObjects,
+    PartialSum, SortedValue,
 };
 pub use sessions::{
     EndSession, ProbeKeys, ReadSession, SessionEnded, SessionMode, UniqueChange, Validation,

@@ -2,12 +2,17 @@
 
 use bytes::Bytes;
 
-use super::{Consistency, Field, ObjectEntry};
+use super::query_operators::{Aggregates, ComparedField, Filter, GroupTotals, ListedObjects};
+use super::{Condition, Consistency, Field, ObjectEntry};
 use crate::catalog::Index;
 use crate::id::{ClassId, PartitionId};
 
 /// Finds one page of a class's objects in the partitions of one group, in the order of an index.
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent flags on the wire"
+)]
 pub struct QueryObjects {
     /// The name of the class.
     #[prost(string, tag = "1")]
@@ -60,6 +65,27 @@ pub struct QueryObjects {
     /// upgraded before it is returned. `Feature::IndexRules`.
     #[prost(string, repeated, tag = "23")]
     pub computed_fields: Vec<String>,
+    /// The query reads these objects, and no index. [`Self::index`] has only the fields of the
+    /// order. `Feature::QueryOperators`.
+    #[prost(message, optional, boxed, tag = "24")]
+    pub listed: Option<Box<ListedObjects>>,
+    /// Each object that meets the conditions must also pass it. `Feature::QueryOperators`.
+    #[prost(message, optional, boxed, tag = "25")]
+    pub filter: Option<Box<Filter>>,
+    /// What a count computes for each group of objects. `Feature::QueryOperators`.
+    #[prost(message, optional, boxed, tag = "26")]
+    pub aggregates: Option<Box<Aggregates>>,
+    /// The fields of `filter` and `aggregates`. `Feature::QueryOperators`.
+    #[prost(message, repeated, tag = "27")]
+    pub compared: Vec<ComparedField>,
+    /// The rows of the alternatives of a condition are merged by the rest of their keys. A position
+    /// then lacks the values that the conditions select. `Feature::QueryOperators`.
+    #[prost(bool, tag = "28")]
+    pub is_merged: bool,
+    /// A count may read one partition after the other, which is faster than a merge: see
+    /// [`QueryCount::unfinished`]. `Feature::QueryOperators`.
+    #[prost(bool, tag = "29")]
+    pub is_by_partition: bool,
 }
 
 /// What a [`QueryObjects`] asks.
@@ -100,61 +126,11 @@ impl QueryObjects {
     pub fn is_search(&self) -> bool {
         self.conditions.iter().any(Condition::is_search)
     }
-}
 
-/// Compares a field of an object with a value.
-#[derive(Clone, PartialEq, Eq, Hash, prost::Message)]
-pub struct Condition {
-    /// The field, in the form of [`crate::indexes::IndexField::path`].
-    #[prost(string, tag = "1")]
-    pub field: String,
-    /// How it compares.
-    #[prost(enumeration = "ConditionOperator", tag = "2")]
-    pub operator: i32,
-    /// The value, written like that of a field. Up to [`crate::limits::INDEX_VALUE_BYTES_MAX`]
-    /// bytes.
-    #[prost(string, tag = "3")]
-    pub value: String,
-    /// The field has times, which compare by their instants.
-    #[prost(bool, tag = "4")]
-    pub is_time: bool,
-}
-
-/// How a condition compares. Only values of the same type are in order with each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-#[repr(i32)]
-pub enum ConditionOperator {
-    /// The field has this value.
-    Equal = 0,
-    /// The field is less than the value.
-    Less = 1,
-    /// The field is less than the value, or equal.
-    AtMost = 2,
-    /// The field is greater than the value.
-    Greater = 3,
-    /// The field is greater than the value, or equal.
-    AtLeast = 4,
-    /// The field is a text that begins with the value.
-    Prefix = 5,
-    /// The field has another value, of any type, or none.
-    NotEqual = 6,
-    /// The field is a list with this element.
-    Has = 7,
-    /// Each word of the value begins a word of the field: see [`crate::indexes::search_terms`].
-    /// `Feature::WordSearch`.
-    Search = 8,
-}
-
-impl ConditionOperator {
-    /// Whether the matching rows of an index all have the same value in the field, so that the next
-    /// field orders them.
-    pub fn selects_one_value(self) -> bool {
-        matches!(self, Self::Equal | Self::Has | Self::Search)
-    }
-
-    /// Whether its value is always a text, which a [`Condition`] then has without quotes.
-    pub fn takes_text(self) -> bool {
-        matches!(self, Self::Prefix | Self::Search)
+    /// The condition with `in` or `has_any`. A query has at most one.
+    pub fn alternatives(&self) -> Option<&Condition> {
+        let mut conditions = self.conditions.iter();
+        conditions.find(|condition| condition.operator().has_alternatives())
     }
 }
 
@@ -179,6 +155,14 @@ pub struct QueryPage {
     /// among them.
     #[prost(message, repeated, tag = "5")]
     pub skipped: Vec<PartitionId>,
+    /// The number of objects that the filter has examined. A host stops after one more than
+    /// [`crate::limits::FILTER_OBJECTS_MAX`]. `Feature::QueryOperators`.
+    #[prost(uint64, tag = "6")]
+    pub examined: u64,
+    /// The time until the first field expires that the filter has read, in milliseconds.
+    /// `Feature::QueryOperators`.
+    #[prost(uint64, optional, tag = "7")]
+    pub expires_in_ms: Option<u64>,
 }
 
 /// An object that a query has found.
@@ -221,7 +205,7 @@ pub struct QueryCount {
     /// The number of objects from the query's position on, up to its limit.
     #[prost(uint64, tag = "1")]
     pub count: u64,
-    /// The [`QueryMatch::position`] of the last counted object; empty if there are no more.
+    /// The [`QueryMatch::position`] of the last examined object; empty if there are no more.
     #[prost(bytes = "bytes", tag = "2")]
     pub last: Bytes,
     /// See [`super::Object::stale_ms`].
@@ -233,4 +217,18 @@ pub struct QueryCount {
     /// See [`QueryPage::skipped`].
     #[prost(message, repeated, tag = "5")]
     pub skipped: Vec<PartitionId>,
+    /// See [`QueryPage::examined`]. `Feature::QueryOperators`.
+    #[prost(uint64, tag = "6")]
+    pub examined: u64,
+    /// The time until the first field expires that the count has read, in milliseconds.
+    /// `Feature::QueryOperators`.
+    #[prost(uint64, optional, tag = "7")]
+    pub expires_in_ms: Option<u64>,
+    /// The [`QueryObjects::aggregates`] of the counted objects. `Feature::QueryOperators`.
+    #[prost(message, repeated, tag = "8")]
+    pub groups: Vec<GroupTotals>,
+    /// If set, only this partition has more objects after `last`. The other partitions are counted
+    /// to their end, or skipped. `Feature::QueryOperators`.
+    #[prost(message, optional, tag = "9")]
+    pub unfinished: Option<PartitionId>,
 }

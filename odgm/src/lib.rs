@@ -62,7 +62,7 @@ pub use disaster_recovery::{BackupObjects, ObjectPart, RestoredCluster, Survivin
 pub use error::OdgmError;
 pub use events::EventFilter;
 pub use idempotency::ListedOutcome;
-pub use index::extent::Span;
+pub use index::extent::{Extent, Span};
 pub use index::own_writes::PendingWrite;
 pub use index::query::QueryReader;
 pub use index::rows::ObjectWrite;

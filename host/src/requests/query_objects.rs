@@ -9,13 +9,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{OdgmError, Partition, QueryReader, Read, Span, conflict};
+use oprc_odgm::{Extent, OdgmError, Partition, QueryReader, Read, Span, conflict};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
-use oprc_types::wire::{
-    Consistency, QueryCount, QueryMatch, QueryObjects, QueryPage, QueryPurpose,
-};
+use oprc_types::wire::{Consistency, QueryCount, QueryObjects, QueryPage, QueryPurpose};
 use oprc_wasm::call_deadline;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -56,10 +54,7 @@ trait QueryResult: Sized + Send + 'static {
     fn objects(&self) -> Vec<String>;
 }
 
-/// The objects of a page, and whether more follow.
-type Page = (Vec<QueryMatch>, bool);
-
-impl QueryResult for Page {
+impl QueryResult for QueryPage {
     fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
         let limit = query.limit as usize;
         match query.purpose() {
@@ -67,20 +62,20 @@ impl QueryResult for Page {
             QueryPurpose::Keys => reader.keys(query, limit),
             QueryPurpose::Probe(probe) => {
                 let holders = reader.holders(&query.index, probe)?;
-                Ok(holders.map(|holders| (holders, false)))
+                Ok(holders.map(|items| Self {
+                    items,
+                    ..Self::default()
+                }))
             }
         }
     }
 
     fn objects(&self) -> Vec<String> {
-        self.0.iter().map(|found| found.object.id.clone()).collect()
+        (self.items.iter().map(|found| found.object.id.clone())).collect()
     }
 }
 
-/// A number of objects, and the position of the last one if more follow.
-type Count = (u64, bytes::Bytes);
-
-impl QueryResult for Count {
+impl QueryResult for QueryCount {
     fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
         reader.count(query)
     }
@@ -102,15 +97,12 @@ pub(crate) async fn query_objects(
     if matches!(query.purpose(), QueryPurpose::Objects | QueryPurpose::Keys) {
         page_limit(query.limit)?;
     }
-    let read = read_when_built::<Page>(turns, query, deadline).await?;
-    let is_built = read.found.is_some();
-    let (items, more) = read.found.unwrap_or_default();
+    let read = read_when_built::<QueryPage>(turns, query, deadline).await?;
     Ok(QueryPage {
-        items,
-        more,
         stale_ms: read.stale_ms,
-        is_built,
+        is_built: read.found.is_some(),
         skipped: read.skipped,
+        ..read.found.unwrap_or_default()
     })
 }
 
@@ -123,15 +115,14 @@ pub(crate) async fn count_objects(
     query: QueryObjects,
     deadline: Instant,
 ) -> Result<QueryCount, Problem> {
-    let read = read_when_built::<Count>(turns, query, deadline).await?;
+    let read = read_when_built::<QueryCount>(turns, query, deadline).await?;
     let is_built = read.found.is_some();
-    let (count, last) = read.found.unwrap_or_default();
+    let mut counted = read.found.unwrap_or_default();
+    counted.skipped.extend(read.skipped);
     Ok(QueryCount {
-        count,
-        last,
         stale_ms: read.stale_ms,
         is_built,
-        skipped: read.skipped,
+        ..counted
     })
 }
 
@@ -164,7 +155,7 @@ struct GroupQuery<'t> {
 }
 
 /// What one attempt has read. `None` if objects needed an upgrade, and the query must read again.
-type Attempt<T> = Option<(Option<T>, Option<Span>)>;
+type Attempt<T> = Option<(Option<T>, Option<Extent>)>;
 
 /// Reads a snapshot of the query's first partition, and of the others that share its group.
 ///
@@ -229,8 +220,8 @@ impl GroupQuery<'_> {
             for (partition, write) in &own {
                 reader.add_write(*partition, write.clone());
             }
-            let (found, span) = match self.attempt::<T>(reader).await? {
-                Some((Some(found), span)) => (found, span),
+            let (found, extent) = match self.attempt::<T>(reader).await? {
+                Some((Some(found), extent)) => (found, extent),
                 Some((None, _)) if self.query.is_scan => return Ok(None),
                 // The snapshot of the session may be older than the end of the build.
                 Some((None, _)) => return guarded.renew().map(|()| None),
@@ -240,10 +231,13 @@ impl GroupQuery<'_> {
                 }
             };
 
+            let (span, mut objects) =
+                extent.map_or((Some(Span::Class), Vec::new()), |it| (it.span, it.objects));
+            objects.extend(found.objects());
             let read = Read {
                 class,
-                objects: found.objects(),
-                span: Some(span.unwrap_or(Span::Class)),
+                objects,
+                span,
             };
             let others: Vec<&Partition> = self.others.iter().map(Arc::as_ref).collect();
             if guarded.end(view, &others, read).await? {
@@ -283,14 +277,14 @@ impl GroupQuery<'_> {
     ) -> Result<Attempt<T>, Problem> {
         let Self { turns, name, .. } = self;
         self.others.retain(|other| reader.includes(other.id()));
-        let (found, span) = match prepare_read(turns, name, &reader, &mut self.query)? {
-            Some(outdated) => (Err(OdgmError::Outdated(outdated)), reader.into_span()),
+        let (found, extent) = match prepare_read(turns, name, &reader, &mut self.query)? {
+            Some(outdated) => (Err(OdgmError::Outdated(outdated)), reader.into_extent()),
             None if let Some(found) = reader.if_short(&self.query, T::read) => {
-                (found, reader.into_span())
+                (found, reader.into_extent())
             }
             None => {
                 let query = self.query.clone();
-                let read_long = move || (reader.read_long(&query, T::read), reader.into_span());
+                let read_long = move || (reader.read_long(&query, T::read), reader.into_extent());
                 scan(turns, name, self.deadline, read_long).await?
             }
         };
@@ -309,7 +303,7 @@ impl GroupQuery<'_> {
                 upgraded.await.map_err(|_| still_upgrading(name))??;
                 Ok(None)
             }
-            found => Ok(Some((found?, span))),
+            found => Ok(Some((found?, extent))),
         }
     }
 }
@@ -336,7 +330,9 @@ fn prepare_read(
         query.index = class.stored_index(std::mem::take(&mut query.index));
     }
 
-    let Some(index) = class.state_version_index() else {
+    // A query that lists its objects checks each of them.
+    let index = class.state_version_index();
+    let Some(index) = index.filter(|_| query.listed.is_none()) else {
         return Ok(None);
     };
     if !query.is_scan {
@@ -409,8 +405,8 @@ fn not_upgraded(class: &ClassName, object: &ObjectId) -> Problem {
     ))
 }
 
-/// Runs a query without an index, or a long search, on a blocking thread, because it can take
-/// seconds.
+/// Runs a query that reads much, such as a scan or a long search, on a blocking thread, because it
+/// can take seconds.
 async fn scan<T: Send + 'static>(
     turns: &TurnExecutor,
     class: &ClassName,
@@ -419,7 +415,8 @@ async fn scan<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let slot = timeout_at(deadline, turns.guests.objects.scans.wait(class)).await;
     let slot = slot.map_err(|_| {
-        let detail = format!("too many queries scan {class} without an index, or for common words");
+        let detail =
+            format!("too many queries scan {class}, filter it, or search it for common words");
         Problem::not_run(Code::Overloaded, detail)
             .hint("declare an index for the query in the manifest, or search for rarer words")
     })?;

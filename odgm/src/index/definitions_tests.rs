@@ -109,9 +109,10 @@ fn find(
     let mut found = Vec::new();
     let mut last = Bytes::new();
     loop {
-        let (page, more) = QueryReader::snapshot(ClassId(1), state, &[])
+        let indexed = QueryReader::snapshot(ClassId(1), state, &[])
             .query(&query, PAGE_ITEMS)
             .unwrap()?;
+        let (page, more) = (indexed.items.clone(), indexed.more);
         let scan = QueryObjects {
             is_scan: true,
             ..query.clone()
@@ -121,7 +122,7 @@ fn find(
             .unwrap();
         assert_eq!(
             scanned,
-            Some((page.clone(), more)),
+            Some(indexed),
             "a scan has the same objects and positions"
         );
         assert!(page.len() <= PAGE_ITEMS && (!more || page.len() == PAGE_ITEMS));
@@ -245,15 +246,15 @@ fn page_has_whole_values_and_ends_after_their_limit() {
         ..QueryObjects::default()
     };
     let page = |query: &QueryObjects| {
-        let (page, more) = QueryReader::snapshot(ClassId(1), &state, &[])
+        let page = QueryReader::snapshot(ClassId(1), &state, &[])
             .query(query, 10)
             .unwrap()
             .unwrap();
-        let found = page.into_iter().map(|found| {
+        let found = page.items.into_iter().map(|found| {
             let keys: Vec<_> = found.fields.into_iter().map(|field| field.key).collect();
             (found.object.id, keys.join(" "))
         });
-        (found.collect::<Vec<_>>(), more)
+        (found.collect::<Vec<_>>(), page.more)
     };
     let object = |id: &str, fields: &str| (id.to_owned(), fields.to_owned());
     assert_eq!(
@@ -273,7 +274,7 @@ fn page_has_whole_values_and_ends_after_their_limit() {
     let last = QueryReader::snapshot(ClassId(1), &state, &[])
         .query(&query, 1)
         .unwrap();
-    assert_eq!(last.unwrap().0[0].fields[1].value, large);
+    assert_eq!(last.unwrap().items[0].fields[1].value, large);
 }
 
 #[test]
@@ -300,8 +301,9 @@ fn page_of_several_partitions_has_a_limited_size_of_values() {
             others.push(state);
         }
         let reader = QueryReader::snapshot(ClassId(1), &states[0], &others);
-        let (page, more) = reader.query(&query, 100).unwrap().unwrap();
-        assert_eq!((page.len() as u64, more), (items, true), "{partitions}");
+        let page = reader.query(&query, 100).unwrap().unwrap();
+        let found = (page.items.len() as u64, page.more);
+        assert_eq!(found, (items, true), "{partitions}");
     }
 }
 
@@ -339,10 +341,9 @@ fn count_ends_at_its_limit() {
     }
     write(&state, 3, batch);
     let count = |query: &QueryObjects| {
-        QueryReader::snapshot(ClassId(1), &state, &[])
-            .count(query)
-            .unwrap()
-            .unwrap()
+        let counted = QueryReader::snapshot(ClassId(1), &state, &[]).count(query);
+        let counted = counted.unwrap().unwrap();
+        (counted.count, counted.last)
     };
     let step = u64::from(COUNT_STEP_MAX);
     assert_eq!(count(&query), (step, Bytes::new()));
@@ -380,7 +381,7 @@ fn scanned(state: &ReplicaState) -> Option<u64> {
     QueryReader::snapshot(ClassId(1), state, &[])
         .count(&query)
         .unwrap()
-        .map(|(count, _)| count)
+        .map(|counted| counted.count)
 }
 
 #[test]
@@ -555,6 +556,6 @@ fn query_sees_the_indexes_of_its_snapshot() {
     define(&state, 4, 2, &[]);
 
     let counts = [defined, built, uncached, reader()]
-        .map(|reader| reader.count(&query).unwrap().map(|(count, _)| count));
+        .map(|reader| reader.count(&query).unwrap().map(|counted| counted.count));
     assert_eq!(counts, [None, Some(1), Some(1), None]);
 }

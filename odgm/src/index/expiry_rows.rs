@@ -14,7 +14,7 @@ use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
 use oprc_types::wire::{FieldWrite, QueryObjects};
 
-use super::keys::meets_condition;
+use super::filter::Test;
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::{Head, TIME_PREFIX, parse_row_value};
@@ -105,7 +105,7 @@ pub(super) fn expired_objects(
     let mut objects = BTreeSet::new();
     for (position, field) in ruled_fields(&query.index) {
         let mut conditions = query.conditions.iter().filter(|it| it.field == field.path);
-        if !field.is_computed() && !conditions.all(|it| meets_condition(field, it, None)) {
+        if !field.is_computed() && !conditions.all(|it| Test::new(field, it).passes(None)) {
             continue;
         }
         let key = |at_ms: u64| [rows, &row(position, &at_ms.to_be_bytes())].concat();

@@ -35,6 +35,15 @@ pub enum Span {
     Rows(Index, Vec<Range<Vec<u8>>>),
 }
 
+/// All that the result of a query depends on.
+#[derive(Debug, Clone)]
+pub struct Extent {
+    /// `None` if the query has only read objects by their ids.
+    pub span: Option<Span>,
+    /// The objects whose fields or existence it has looked at, beside the returned objects.
+    pub objects: Vec<String>,
+}
+
 /// What a write touches in one class.
 #[derive(Debug)]
 pub(crate) struct Footprint {

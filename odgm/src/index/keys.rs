@@ -15,16 +15,13 @@ use std::ops::Range;
 
 use oprc_types::catalog::Index;
 pub(super) use oprc_types::indexes::value_keys::invert;
-use oprc_types::indexes::value_keys::{
-    BOOL, LIST, NULL, NUMBER, TEXT, TIME, push_prefix, push_value,
-};
+use oprc_types::indexes::value_keys::{LIST, NULL, push_prefix, push_value, take_value};
 use oprc_types::indexes::{IndexField, search_terms, words};
 use oprc_types::limits::{INDEX_ELEMENTS_MAX, INDEX_FIELDS_MAX, INDEXED_VALUE_BYTES_MAX};
-use oprc_types::ordered_text::{ESCAPE, ESCAPED_ZERO};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::Condition;
 use oprc_types::wire::ConditionOperator::{
-    AtLeast, AtMost, Equal, Greater, Has, Less, NotEqual, Prefix, Search,
+    AtLeast, AtMost, Equal, Greater, Has, HasAny, In, Less, NotEqual, Prefix, Search,
 };
 
 use crate::storage::key_encoding::{prefix_end, push_text};
@@ -39,7 +36,7 @@ pub(super) const MAIN_SECTION: u8 = 0;
 pub(super) fn section(index: &Index, conditions: &[Condition]) -> u8 {
     let has = conditions
         .iter()
-        .find(|condition| condition.operator() == Has);
+        .find(|condition| matches!(condition.operator(), Has | HasAny));
     let position = has.and_then(|has| {
         index
             .parsed_fields()
@@ -131,36 +128,20 @@ pub(crate) fn row_key(rows: Vec<u8>, values: &[u8], object: &str) -> Vec<u8> {
 
 /// Whether one of the `values` of a main row stands for a missing value.
 pub(super) fn has_missing_value(index: &Index, values: &[u8]) -> bool {
-    let mut rest = values.iter();
-    index.parsed_fields().any(|field| {
-        let mut bytes = rest.by_ref().map(|byte| directed(field, *byte));
-        match bytes.next() {
-            Some(NULL) => return true,
-            Some(BOOL) => drop(bytes.next()),
-            Some(TIME) => drop(bytes.nth(11)),
-            Some(NUMBER) => match bytes.next() {
-                Some(0) => drop(bytes.skip(4).find(|byte| !*byte <= 1)),
-                Some(2) => drop(bytes.skip(4).find(|byte| *byte <= 1)),
-                _ => {}
-            },
-            Some(TEXT) => {
-                while bytes.any(|byte| byte == ESCAPE) && bytes.next() == Some(ESCAPED_ZERO) {}
-                bytes.next();
-            }
-            _ => {}
-        }
-        false
-    })
+    let mut rest = values;
+    (index.parsed_fields())
+        .any(|field| take_value(&mut rest, field.is_descending) == [directed(field, NULL)])
 }
 
 /// Whether a condition compares with one value, and so has no meaning for a list.
 pub(super) fn needs_single_value(condition: &Condition) -> bool {
-    !is_about_elements(condition) && !matches!(condition.scalar(), Scalar::Null | Scalar::List(_))
+    let is_single = |it: &Condition| !matches!(it.scalar(), Scalar::Null | Scalar::List(_));
+    !is_about_elements(condition) && condition.alternatives().iter().any(is_single)
 }
 
 /// Whether a condition looks for elements or words, which have rows of their own.
 pub(super) fn is_about_elements(condition: &Condition) -> bool {
-    matches!(condition.operator(), Has | Search)
+    matches!(condition.operator(), Has | HasAny | Search)
 }
 
 /// The bit in [`crate::records::StoredIndex::list_bits`] for the rows of expiring fields.
@@ -322,38 +303,6 @@ pub(super) fn matching_ranges(
     ranges
 }
 
-/// Whether the `content` of a condition's field meets the condition, exactly as in an index.
-pub(super) fn meets_condition(
-    field: IndexField<'_>,
-    condition: &Condition,
-    content: Option<&[u8]>,
-) -> bool {
-    let whole = || match field.rule {
-        Some(_) => field.value(content),
-        None => Scalar::of_field(content.unwrap_or_default(), field.pointer()),
-    };
-    match condition.operator() {
-        Has => {
-            let wanted = value_key(field, &condition.scalar());
-            let mut elements = whole().elements();
-            elements.any(|element| value_key(field, &element) == wanted)
-        }
-        Search if field.rule.is_some() => {
-            search_terms::Search::parse(&condition.value).matches(&whole())
-        }
-        Search => words::has_all(
-            &words::of_value(&whole()),
-            words::of_search(&condition.value),
-        ),
-        operator => {
-            let mut row = vec![0]; // stands for the prefix of an index's rows
-            let matching = range(&row, field, condition);
-            push_field(&mut row, field, content);
-            matching.contains(&row) != (operator == NotEqual)
-        }
-    }
-}
-
 /// All keys that begin with `prefix`.
 pub(super) fn all_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
     // There is an end, because the first byte, such as that of a section, is never `ff`.
@@ -365,8 +314,8 @@ fn intersection(left: Range<Vec<u8>>, right: Range<Vec<u8>>) -> Range<Vec<u8>> {
 }
 
 /// The keys that begin with `rows` and then have a value of `field` that meets the condition. For
-/// `!=`, those that do not.
-fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec<u8>> {
+/// `!=`, those that do not. The condition has no alternatives.
+pub(super) fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec<u8>> {
     let mut value = Vec::new();
     if condition.operator() == Prefix {
         push_prefix(&mut value, field, &condition.value);
@@ -379,7 +328,7 @@ fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec
     let equal = all_with([rows, &value].concat());
     let same_type = all_with([rows, &value[..1]].concat());
     match (condition.operator(), field.is_descending) {
-        (Equal | Has | NotEqual | Prefix | Search, _) => equal,
+        (Equal | Has | HasAny | In | NotEqual | Prefix | Search, _) => equal,
         (Less, false) | (Greater, true) => same_type.start..equal.start,
         (AtMost, false) | (AtLeast, true) => same_type.start..equal.end,
         (Greater, false) | (Less, true) => equal.end..same_type.end,

@@ -10,6 +10,7 @@ use oprc_types::wire::ConditionOperator;
 use proptest::prelude::*;
 
 use super::*;
+use crate::index::filter::Test;
 
 /// The prefix of an index's rows in these tests.
 const ROWS: &[u8] = &[7, 0xff];
@@ -144,8 +145,8 @@ proptest! {
     #[test]
     fn value_meets_a_condition_like_its_row(value in value(), condition in condition("a")) {
         let field = IndexField { is_time: condition.is_time, ..IndexField::ascending(&condition.field) };
-        prop_assert_eq!(meets_condition(field, &condition, Some(value.as_bytes())), meets(&value, &condition));
-        prop_assert_eq!(meets_condition(field, &condition, None), meets("null", &condition));
+        prop_assert_eq!(Test::new(field, &condition).passes(Some(value.as_bytes())), meets(&value, &condition));
+        prop_assert_eq!(Test::new(field, &condition).passes(None), meets("null", &condition));
     }
 
     #[test]

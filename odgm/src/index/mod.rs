@@ -16,20 +16,31 @@
 //! Objects that are not upgraded to the state version of an index have [`outdated_rows`], and
 //! objects with fields that expire have [`expiry_rows`].
 //!
+//! A query reads the [`query_ranges`] of its conditions; [`range_rows`] reads many of them at once.
+//! The rows name [`candidates`], which a [`filter`] can still reject, and which a count can add up
+//! to [`aggregates`].
+//!
 //! A query in a transaction also sees its [`own_writes`], and reports its [`extent`] for the
 //! validation. A [`unique`] index has the same rows as any other index.
 
+mod aggregates;
+mod candidates;
+mod count_step;
 mod definitions;
 mod expiry_rows;
 pub(crate) mod extent;
+mod filter;
 pub(crate) mod keys;
+pub(crate) mod lost_values;
 mod outdated_rows;
 #[cfg(test)]
 mod outdated_rows_tests;
 pub(crate) mod own_writes;
 mod prepared_objects;
 pub(crate) mod query;
+mod query_ranges;
 mod query_rows;
+mod range_rows;
 pub(crate) mod rows;
 #[cfg(test)]
 mod rows_tests;

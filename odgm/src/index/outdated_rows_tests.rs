@@ -128,8 +128,8 @@ impl Class {
             other => panic!("{other}"),
         };
         let reader = QueryReader::snapshot(CLASS, &self.state, &[]);
-        let count = reader.count(&query).map(|count| count.unwrap().0);
-        let page = reader.query(&query, 10).map(|page| page.unwrap().0);
+        let count = reader.count(&query).map(|count| count.unwrap().count);
+        let page = reader.query(&query, 10).map(|page| page.unwrap().items);
         let ids = page.map(|page| page.into_iter().map(|found| found.object.id).collect());
         (count.map_err(outdated), ids.map_err(outdated))
     }

@@ -75,32 +75,27 @@ pub(super) struct QueriedObject<'a> {
 }
 
 impl<'a> QueriedObject<'a> {
-    /// Reads an object that has a row or a write.
+    /// `None` if the object does not exist after its uncommitted write.
     pub(super) fn read(
         reader: &Reader,
         own: &'a OwnWrites,
         class: ClassId,
         id: &str,
         now_ms: u64,
-    ) -> Result<Self, OdgmError> {
+    ) -> Result<Option<Self>, OdgmError> {
         let write = own.get(id);
         let id = ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
         let reader = reader.clone().pin(class, &id)?;
         let head = reader.head(class, &id)?;
-        if head.is_none() && write.is_none() {
-            return Err(OdgmError::corrupt(
-                "an index row",
-                "its object does not exist",
-            ));
-        }
-        Ok(Self {
+        let exists = write.map_or(head.is_some(), |write| write.change != Change::Delete);
+        Ok(exists.then_some(Self {
             reader,
             class,
             id,
             head,
             write,
             now_ms,
-        })
+        }))
     }
 
     /// The committed version.

@@ -2,8 +2,9 @@
 //! database.
 //!
 //! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its
-//! fields, or if its row has no version. A count reads an object only if a field may have expired.
-//! Both also read the candidates of a search that their rows cannot decide.
+//! fields, or if its row has no version. A count reads an object only if a field may have expired,
+//! or for aggregated fields that the index lacks. Both also read the [`super::candidates`] that
+//! their rows cannot decide.
 
 use std::iter::once;
 use std::sync::{Arc, OnceLock};
@@ -11,18 +12,18 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
-use oprc_types::indexes::IndexField;
-use oprc_types::indexes::search_terms::Search;
 use oprc_types::limits::{
-    COUNT_STEP_MAX, KIB, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SEARCH_ROWS_MAX,
+    FILTER_OBJECTS_MAX, KIB, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SEARCH_ROWS_MAX,
 };
-use oprc_types::wire::{Field, ObjectEntry, QueryMatch, QueryObjects};
+use oprc_types::wire::{Field, ObjectEntry, QueryCount, QueryMatch, QueryObjects, QueryPage};
 
-use super::extent::Span;
+use super::candidates::Candidates;
+use super::count_step::CountStep;
+use super::extent::{Extent, Span};
 use super::keys::EXPIRY_BIT;
 use super::own_writes::{OwnWrites, PendingWrite, QueriedObject};
+use super::query_ranges::IndexRanges;
 use super::query_rows::{QueriedPartition, Row, RowMerge, check_none_outdated, parse_row};
-use super::search::inexact_searches;
 use crate::error::OdgmError;
 use crate::objects::CommittedState as _;
 use crate::objects::reader::Reader;
@@ -38,9 +39,6 @@ const SHORT_SEARCH_ROWS_MAX: u64 = 3_000;
 /// The bytes of a position beyond this length count for the size of a page.
 const USUAL_POSITION_BYTES: usize = KIB;
 
-/// See [`inexact_searches`].
-type InexactSearches<'i> = [(IndexField<'i>, Search)];
-
 /// Answers queries for a class from one snapshot of some partitions; see
 /// [`crate::Partition::query_reader`]. Drop it soon: deleted data stays on the disk while it
 /// exists.
@@ -49,7 +47,7 @@ pub struct QueryReader {
     pub(super) class: ClassId,
     pub(super) partitions: Vec<QueriedPartition>,
     /// What the query has searched, once it has a result.
-    span: OnceLock<Span>,
+    extent: OnceLock<Extent>,
 }
 
 impl QueryReader {
@@ -80,7 +78,7 @@ impl QueryReader {
             snapshot,
             class,
             partitions,
-            span: OnceLock::new(),
+            extent: OnceLock::new(),
         }
     }
 
@@ -110,7 +108,7 @@ impl QueryReader {
             snapshot,
             class,
             partitions,
-            span: OnceLock::new(),
+            extent: OnceLock::new(),
         }
     }
 
@@ -124,8 +122,8 @@ impl QueryReader {
 
     /// What a page or a count has searched. A write outside of that, and outside of the objects in
     /// the page, cannot change the result.
-    pub fn into_span(self) -> Option<Span> {
-        self.span.into_inner()
+    pub fn into_extent(self) -> Option<Extent> {
+        self.extent.into_inner()
     }
 
     /// Hides the fields that have expired at `now_ms`, in milliseconds since the Unix epoch.
@@ -144,16 +142,20 @@ impl QueryReader {
     }
 
     /// Calls `read`, unless the query turns out to take long. It then belongs on a thread that may
-    /// block: a scan always, a search if many objects have only some of its words, and any query if
-    /// many fields have expired and are not deleted yet.
+    /// block: a scan always, a search if many objects have only some of its words, a query that
+    /// reads many objects or ranges, and any query if many expired fields are not deleted yet.
     pub fn if_short<T>(
         &self,
         query: &QueryObjects,
         read: impl FnOnce(&Self, &QueryObjects) -> T,
     ) -> Option<T> {
+        let is_open_ended = query.is_search()
+            || query.alternatives().is_some()
+            || query.listed.is_some()
+            || !query.compared.is_empty();
         if query.is_scan {
             None
-        } else if query.is_search() || self.has_expiry_rows(query) {
+        } else if is_open_ended || self.has_expiry_rows(query) {
             read_within(SHORT_SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query))
         } else {
             Some(read(self, query))
@@ -180,7 +182,15 @@ impl QueryReader {
         if query.is_scan {
             return read(self, query);
         }
-        read_within(SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query)).unwrap_or_else(|| {
+        let bytes_max = SEARCH_ROWS_MAX * SEEK_BYTES;
+        read_within(bytes_max, || read(self, query)).unwrap_or_else(|| {
+            if query.filter.is_some() || query.listed.is_some() {
+                let detail = format!("the query reads more than {bytes_max} bytes of objects");
+                let hint = "let it examine fewer objects, or compare smaller fields";
+                return Err(OdgmError::Query(
+                    Problem::new(Code::Invalid, detail).hint(hint),
+                ));
+            }
             if !query.is_search() {
                 let detail = "too many indexed fields have expired, and are not deleted yet";
                 let hint = "repeat the query later; a read-only class does not delete them";
@@ -194,9 +204,9 @@ impl QueryReader {
         })
     }
 
-    /// Returns a page of the objects that a query finds, and whether more follow. `None` if a
-    /// partition does not have the whole index, or if a scan exceeds its limits. The page has at
-    /// most `items` objects, and ends early if their requested fields are large.
+    /// Returns a page of the objects that a query finds. `None` if a partition does not have the
+    /// whole index, or if a scan exceeds its limits. The page has at most `items` objects. It ends
+    /// early if their requested fields are large, or if its filter exceeds [`FILTER_OBJECTS_MAX`].
     ///
     /// # Errors
     /// [`OdgmError::Outdated`] if objects may belong to the result after their upgrade, or do. The
@@ -205,184 +215,199 @@ impl QueryReader {
         &self,
         query: &QueryObjects,
         items: usize,
-    ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
-        let class = self.class;
+    ) -> Result<Option<QueryPage>, OdgmError> {
         if items > 0 {
             self.check_none_stale(query)?;
         }
-        let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
+        let wanted = IndexRanges::of(query)?;
+        let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query, &wanted)? else {
             return Ok(None);
         };
         let value_bytes_max = PAGE_BYTES_MAX.min(self.partitions.len() * QUERY_VALUES_BYTES_MAX);
-        let searches = inexact_searches(&query.index, &query.conditions);
+        let mut candidates = Candidates::new(self.class, query)?;
         let mut page = Vec::new();
         let mut value_bytes = 0;
-        let mut objects_read = 0;
-        let mut outdated = Vec::new();
-        while page.len() + outdated.len() < items
+        while page.len() + candidates.outdated.len() < items
             && value_bytes < value_bytes_max
+            && candidates.examined() <= FILTER_OBJECTS_MAX
             && let Some(row) = rows.first()
         {
-            let (id, tag) = parse_row(&row.object)?;
-            let mut found = QueryMatch {
-                object: ObjectEntry {
-                    id: id.to_owned(),
-                    tag: tag.unwrap_or_default(),
-                },
-                position: Bytes::copy_from_slice(&row.position),
-                ..QueryMatch::default()
-            };
-            value_bytes += row.position.len().saturating_sub(USUAL_POSITION_BYTES);
-            if tag.is_some() && query.fields.is_empty() && searches.is_empty() {
-                page.push(found);
-                rows.advance()?;
-                continue;
-            }
-
-            objects_read += 1;
-            let object = self.partitions[row.partition].object(class, id)?;
-            found.object.tag = object.tag();
-            let left_ms = object.time_left_ms(compared_keys(query))?;
-            found.expires_in_ms = left_ms.filter(|left_ms| *left_ms > 0);
-            let computed = query.computed_fields.iter().map(String::as_str);
-            if object.is_outdated_in(&query.index)? || object.lacks_any(computed)? {
-                outdated.push(object.id);
-            } else if is_match(row, &object, left_ms, &searches)? {
-                value_bytes += add_fields(&mut found, &object, &query.fields)?;
+            if let Some(found) = self.item_of(row, query, &mut candidates)? {
+                value_bytes += found.position.len().saturating_sub(USUAL_POSITION_BYTES);
+                value_bytes += found.fields.iter().map(|it| it.value.len()).sum::<usize>();
                 page.push(found);
             }
             rows.advance()?;
         }
 
-        self.record(&rows, objects_read);
-        check_none_outdated(outdated)?;
-        self.end(&rows, query, &searches);
-        Ok(Some((page, rows.first().is_some())))
+        let page = QueryPage {
+            items: page,
+            more: rows.first().is_some(),
+            examined: candidates.examined(),
+            expires_in_ms: candidates.expires_in_ms,
+            ..QueryPage::default()
+        };
+        let last = rows.first().map(|row| &row.bytes.position[..]);
+        let span = || wanted.span(&query.index, last, query.is_reversed);
+        self.end(
+            query,
+            candidates,
+            rows.rows_read(),
+            (!rows.has_undecided()).then_some(span),
+        )?;
+        Ok(Some(page))
     }
 
-    /// Counts the objects that a query finds, up to its limit and [`COUNT_STEP_MAX`]. Returns the
-    /// position of the last one, which is empty if no more follow. `None` as for [`Self::query`].
+    /// The item of a page for a row, unless its object does not match.
+    fn item_of(
+        &self,
+        row: &Row,
+        query: &QueryObjects,
+        candidates: &mut Candidates<'_>,
+    ) -> Result<Option<QueryMatch>, OdgmError> {
+        let (id, tag) = parse_row(&row.bytes.object)?;
+        let item = |tag| QueryMatch {
+            object: ObjectEntry {
+                id: id.to_owned(),
+                tag,
+            },
+            position: Bytes::copy_from_slice(&row.bytes.position),
+            ..QueryMatch::default()
+        };
+        if let Some(tag) = tag.filter(|_| query.fields.is_empty() && !candidates.need_objects()) {
+            return Ok(Some(item(tag)));
+        }
+
+        let Some(matched) = candidates.check(&self.partitions[row.partition], row, id, true)?
+        else {
+            return Ok(None);
+        };
+        let mut found = item(matched.object.tag());
+        found.expires_in_ms = matched.expires_in_ms;
+        add_fields(&mut found, &matched.object, &query.fields)?;
+        Ok(Some(found))
+    }
+
+    /// Counts and aggregates the objects that a query finds, up to its limit, and in at most
+    /// [`oprc_types::limits::COUNT_STEP_MAX`] rows. `None` as for [`Self::query`].
     ///
     /// # Errors
     /// [`OdgmError::Outdated`] if objects may belong to the result after their upgrade. The
     /// database cannot be read.
-    pub fn count(&self, query: &QueryObjects) -> Result<Option<(u64, Bytes)>, OdgmError> {
+    pub fn count(&self, query: &QueryObjects) -> Result<Option<QueryCount>, OdgmError> {
         self.check_none_stale(query)?;
-        let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query)? else {
-            return Ok(None);
-        };
-        let limit = u64::from(query.limit.clamp(1, COUNT_STEP_MAX));
-        let mut count: u64 = 0;
-        let mut last = Vec::new();
-        let mut objects_read = 0;
-        let searches = inexact_searches(&query.index, &query.conditions);
-        let mut outdated = Vec::new();
-        while count + (outdated.len() as u64) < limit
-            && let Some(row) = rows.first()
-        {
-            let (id, tag) = parse_row(&row.object)?;
-            let may_expire = tag.is_none() && rows.has_expiry() && !query.conditions.is_empty();
-            if may_expire || !searches.is_empty() {
-                objects_read += 1;
-                let object = self.partitions[row.partition].object(self.class, id)?;
-                let left_ms = object.time_left_ms(compared_keys(query))?;
-                if !searches.is_empty() && object.is_outdated_in(&query.index)? {
-                    outdated.push(object.id);
-                } else {
-                    count += u64::from(is_match(row, &object, left_ms, &searches)?);
-                }
-            } else {
-                count += 1;
+        let wanted = IndexRanges::of(query)?;
+        let mut step = CountStep::new(self.class, query)?;
+        let mut counted = QueryCount::default();
+        let (mut rows_read, mut has_undecided) = (0, false);
+        let mut next_position = None;
+        let all = self.partitions.len();
+        let at_once = if query.is_by_partition { 1 } else { all };
+        for first in (0..all).step_by(at_once) {
+            let merged = first..first + at_once;
+            let partitions = &self.partitions[merged.clone()];
+            let id = partitions[0].reader.space().partition();
+            if step.is_over() {
+                counted.skipped.push(id);
+                continue;
             }
-            last.clone_from(&row.position);
-            rows.advance()?;
+            let Some(mut rows) = RowMerge::open(partitions, self.class, query, &wanted)? else {
+                return Ok(None);
+            };
+            counted.last = step.count(&mut rows, &self.partitions, &merged)?.into();
+            rows_read += rows.rows_read();
+            has_undecided |= rows.has_undecided();
+            match rows.first() {
+                Some(_) if query.is_by_partition => counted.unfinished = Some(id),
+                next => next_position = next.map(|row| row.bytes.position.clone()),
+            }
         }
-        if rows.first().is_none() {
-            last.clear();
+
+        let CountStep {
+            mut candidates,
+            aggregator,
+            count,
+            ..
+        } = step;
+        counted.count = count;
+        counted.examined = candidates.examined();
+        counted.expires_in_ms = candidates.expires_in_ms;
+        if let Some(aggregator) = aggregator.filter(|_| candidates.outdated.is_empty()) {
+            let (groups, objects_read) = aggregator.finish(self.class, &self.partitions)?;
+            counted.groups = groups;
+            candidates.objects_read += objects_read;
         }
-        self.record(&rows, objects_read);
-        check_none_outdated(outdated)?;
-        self.end(&rows, query, &searches);
-        Ok(Some((count, last.into())))
+        let span = || wanted.span(&query.index, next_position.as_deref(), query.is_reversed);
+        self.end(
+            query,
+            candidates,
+            rows_read,
+            (!has_undecided).then_some(span),
+        )?;
+        Ok(Some(counted))
     }
 
-    fn end(&self, rows: &RowMerge<'_>, query: &QueryObjects, searches: &InexactSearches<'_>) {
-        // A search that exceeds its budget is repeated with this reader, and has the same result.
-        if read_meter::check().is_ok() {
-            // A candidate can begin or cease to match while it keeps its rows.
-            let is_in_rows = searches.is_empty();
-            let span = || {
-                if is_in_rows {
-                    rows.span(&query.index)
-                } else {
-                    Span::Class
-                }
-            };
-            self.span.get_or_init(span);
+    /// Records what a query has read. `in_index` returns the searched rows, unless the result also
+    /// depends on other rows.
+    fn end(
+        &self,
+        query: &QueryObjects,
+        candidates: Candidates<'_>,
+        rows_read: u64,
+        in_index: Option<impl FnOnce() -> Span>,
+    ) -> Result<(), OdgmError> {
+        let counters = &self.snapshot.db().counters;
+        counters.queries.increment();
+        counters.query_rows.add(rows_read);
+        counters.query_objects.add(candidates.objects_read);
+        check_none_outdated(candidates.outdated)?;
+
+        // A query that exceeds its budget is repeated with this reader, and has the same result.
+        if read_meter::check().is_err() {
+            return Ok(());
         }
+        self.extent.get_or_init(|| match &query.listed {
+            Some(listed) => {
+                let objects = self.partitions.iter().flat_map(|it| it.own_part(listed));
+                Extent {
+                    span: None,
+                    objects: objects.map(|object| object.id.clone()).collect(),
+                }
+            }
+            None => Extent {
+                span: Some(
+                    in_index
+                        .filter(|_| !query.is_scan)
+                        .map_or(Span::Class, |it| it()),
+                ),
+                objects: candidates.inspected,
+            },
+        });
+        Ok(())
     }
 
     fn check_none_stale(&self, query: &QueryObjects) -> Result<(), OdgmError> {
         let mut partitions = self.partitions.iter();
         partitions.try_for_each(|partition| partition.check_none_stale(self.class, &query.index))
     }
-
-    fn record(&self, rows: &RowMerge<'_>, objects: usize) {
-        let counters = &self.snapshot.db().counters;
-        counters.queries.increment();
-        counters.query_rows.add(rows.rows_read());
-        counters.query_objects.add(objects as u64);
-    }
 }
 
-/// The keys of the fields that the conditions of a query compare.
-fn compared_keys(query: &QueryObjects) -> impl Iterator<Item = &str> {
-    let fields = query
-        .conditions
-        .iter()
-        .map(|it| IndexField::ascending(&it.field));
-    fields.map(IndexField::key)
-}
-
-/// Whether the object of a row belongs to the result. `left_ms` is the time until the first of its
-/// compared fields expires.
-fn is_match(
-    row: &Row,
-    object: &QueriedObject<'_>,
-    left_ms: Option<u64>,
-    searches: &InexactSearches<'_>,
-) -> Result<bool, OdgmError> {
-    if row.is_computed {
-        return Ok(true);
-    }
-    for (field, search) in searches {
-        let content = object.value(field.key())?;
-        read_meter::count(content.as_deref().map_or(0, <[u8]>::len));
-        if !search.matches(&field.value(content.as_deref())) {
-            return Ok(false);
-        }
-    }
-    Ok(left_ms != Some(0))
-}
-
-/// Adds the fields with these `keys` to a match. Returns the size of their values.
+/// Adds the fields with these `keys` to a match.
 fn add_fields(
     found: &mut QueryMatch,
     object: &QueriedObject<'_>,
     keys: &[String],
-) -> Result<usize, OdgmError> {
-    let mut read_bytes = 0;
+) -> Result<(), OdgmError> {
     for key in keys {
         let left_ms = object.time_left_ms([key.as_str()])?;
         if left_ms == Some(0) {
             continue;
         }
         if let Some(value) = object.stored_value(key)? {
-            read_bytes += value.len();
             found.expires_in_ms = left_ms.into_iter().chain(found.expires_in_ms).min();
             let key = key.clone();
             found.fields.push(Field { key, value });
         }
     }
-    Ok(read_bytes)
+    Ok(())
 }

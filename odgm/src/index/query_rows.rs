@@ -17,27 +17,26 @@ use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::indexes::IndexField;
-use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
+use oprc_types::limits::{QUERY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::scalar::Scalar;
-use oprc_types::wire::{Condition, QueryObjects, Tag};
+use oprc_types::wire::{ConditionOperator, ListedObject, ListedObjects, QueryObjects, Tag};
 
 use super::expiry_rows::expired_objects;
-use super::extent::Span;
+use super::filter::Test;
 use super::keys::{
-    EXPIRY_BIT, INCOMPLETE_BIT, all_with, condition_on_lists, invert, is_about_elements,
-    matching_ranges, meets_condition, needs_single_value, push_field, row_key, section,
-    undecided_rows, value_key,
+    EXPIRY_BIT, INCOMPLETE_BIT, all_with, condition_on_lists, is_about_elements,
+    needs_single_value, push_field, row_key, section, value_key,
 };
 use super::outdated_rows::STALE_SECTION;
 use super::own_writes::{OwnWrites, QueriedObject};
-use super::search::{Intersection, RowList, head_of, row_lists};
+use super::query_ranges::{IndexRanges, WantedRange};
+use super::range_rows::{RangeRows, RowBytes};
+use super::search::{Intersection, RowList};
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
 use crate::records::{Change, ClassIndexes, StoredIndex, parse_row_value};
 use crate::storage::scan::Records;
 
-/// Stands for the prefix of an index's rows in a scan.
-const SCAN_PREFIX: &[u8] = &[0];
 /// The stale objects that one attempt of a query names.
 const STALE_OBJECTS_MAX: usize = 64;
 
@@ -65,20 +64,45 @@ struct Exceptions {
 }
 
 impl QueriedPartition {
-    /// Reads an object that has a row or a write.
+    /// Reads an object that has a row.
     pub(super) fn object(&self, class: ClassId, id: &str) -> Result<QueriedObject<'_>, OdgmError> {
+        let object = self.find(class, id)?;
+        object.ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
+    }
+
+    /// Reads an object, if it exists after the uncommitted writes.
+    pub(super) fn find(
+        &self,
+        class: ClassId,
+        id: &str,
+    ) -> Result<Option<QueriedObject<'_>>, OdgmError> {
         QueriedObject::read(&self.reader, &self.own, class, id, self.now_ms)
     }
 
-    /// The rows that a query finds in its index. `None` if the partition does not have the whole
-    /// index.
-    fn index_rows(
+    /// The objects of a list that belong to this partition.
+    pub(super) fn own_part<'l>(
         &self,
+        listed: &'l ListedObjects,
+    ) -> impl Iterator<Item = &'l ListedObject> + use<'l> {
+        let partition = self.reader.space().partition();
+        (listed.items.iter()).filter(move |object| object.partition == partition)
+    }
+
+    /// The rows that a query finds. `None` if the partition does not have the whole index, or if a
+    /// scan exceeds its limits.
+    fn rows<'r>(
+        &'r self,
         class: ClassId,
         query: &QueryObjects,
-        wanted: &IndexRanges,
+        wanted: &'r IndexRanges,
         exceptions: &mut Exceptions,
-    ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
+    ) -> Result<Option<Vec<PartitionRows<'r>>>, OdgmError> {
+        if let Some(listed) = &query.listed {
+            return Ok(Some(vec![self.listed_rows(class, query, wanted, listed)?]));
+        }
+        if query.is_scan {
+            return Ok(self.scan_rows(class, query, wanted)?.map(|rows| vec![rows]));
+        }
         let index = self.built_index(class, &query.index)?;
         let rows = index.map(|index| self.rows_in(class, query, &index, wanted, exceptions));
         rows.transpose()
@@ -149,11 +173,7 @@ pub(super) fn object_id(value: &[u8]) -> Result<ObjectId, OdgmError> {
 /// A row that a query finds. Rows sort by their positions.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Row {
-    /// The row's key without its prefix, inverted if the index is read from its end. So positions
-    /// ascend in the result.
-    pub(super) position: Vec<u8>,
-    /// The row's value, which names the object.
-    pub(crate) object: Vec<u8>,
+    pub(super) bytes: RowBytes,
     /// The position of the row's partition among those of the merge.
     pub(crate) partition: usize,
     /// The position of the row's range in the merge.
@@ -170,8 +190,6 @@ pub(super) struct RowMerge<'r> {
     /// The current row of each range that has one.
     current: BinaryHeap<Reverse<Row>>,
     partitions: &'r [QueriedPartition],
-    /// `None` if the result also depends on objects that have no row in these ranges.
-    wanted: Option<IndexRanges>,
     exceptions: Exceptions,
     is_reversed: bool,
     rows_read: u64,
@@ -187,43 +205,8 @@ enum PartitionRows<'r> {
         rows: Intersection<'r>,
         prefix_bytes: usize,
     },
-    Computed(VecDeque<ScannedRow>),
-}
-
-/// The ranges of an index that a query reads, without the prefix of the index. They are the same
-/// in all partitions.
-struct IndexRanges {
-    /// See [`remaining_rows`].
-    matching: Vec<Range<Vec<u8>>>,
-    /// See [`undecided_rows`].
-    undecided: Vec<(u32, Range<Vec<u8>>)>,
-    /// The heads of the [`row_lists`], if there are several. `matching` is a part of the first.
-    heads: Vec<Vec<u8>>,
-}
-
-impl IndexRanges {
-    fn of(query: &QueryObjects) -> Self {
-        let index = &query.index;
-        let lists = row_lists(&query.index, &query.conditions);
-        let undecided = lists
-            .iter()
-            .flat_map(|list| undecided_rows(vec![section(index, list)], index, list));
-        let mut undecided: Vec<_> = undecided.collect();
-        undecided.dedup();
-
-        let heads = lists.iter().filter(|_| lists.len() > 1);
-        Self {
-            matching: remaining_rows(&[section(index, &lists[0])], query, &lists[0]),
-            undecided,
-            heads: heads.map(|list| head_of(index, list)).collect(),
-        }
-    }
-}
-
-/// The row that an object would have in an index.
-struct ScannedRow {
-    key: Vec<u8>,
-    object: String,
+    Alternatives(Box<RangeRows<'r>>),
+    Computed(VecDeque<RowBytes>),
 }
 
 impl<'r> RowMerge<'r> {
@@ -233,18 +216,15 @@ impl<'r> RowMerge<'r> {
         partitions: &'r [QueriedPartition],
         class: ClassId,
         query: &QueryObjects,
+        wanted: &'r IndexRanges,
     ) -> Result<Option<Self>, OdgmError> {
-        check_position(query)?;
-        let in_index = (!query.is_scan).then(|| IndexRanges::of(query));
         let mut ranges = Vec::with_capacity(partitions.len());
         let mut current = BinaryHeap::with_capacity(partitions.len());
         let mut exceptions = Exceptions::default();
         for (partition, queried) in partitions.iter().enumerate() {
-            let rows = match &in_index {
-                Some(wanted) => queried.index_rows(class, query, wanted, &mut exceptions)?,
-                None => queried.scan_rows(class, query)?.map(|rows| vec![rows]),
+            let Some(rows) = queried.rows(class, query, wanted, &mut exceptions)? else {
+                return Ok(None);
             };
-            let Some(rows) = rows else { return Ok(None) };
             for mut rows in rows {
                 let mut row = Row {
                     partition,
@@ -272,7 +252,6 @@ impl<'r> RowMerge<'r> {
             rows_read: current.len() as u64,
             current,
             partitions,
-            wanted: in_index.filter(|_| !exceptions.has_undecided),
             exceptions,
             is_reversed: query.is_reversed,
         }))
@@ -308,34 +287,16 @@ impl<'r> RowMerge<'r> {
         Ok(())
     }
 
-    /// What the merge has searched so far, up to and including its [first](Self::first) row.
-    pub(super) fn span(&self, index: &Index) -> Span {
-        let Some(wanted) = &self.wanted else {
-            return Span::Class;
-        };
-        let searched = |Range { start, end }: Range<Vec<u8>>| match self.first() {
-            None => start..end,
-            Some(row) if self.is_reversed => {
-                let mut last = [&start[..1], &row.position].concat(); // with the section
-                invert(&mut last[1..]);
-                start.max(last)..end
-            }
-            Some(row) => {
-                let after_last = [&start[..1], &row.position, &[0]].concat();
-                start..end.min(after_last)
-            }
-        };
-        let matching = wanted.matching.iter().cloned().map(searched);
-        let undecided = wanted.undecided.iter().map(|(_, range)| range.clone());
-        let other_lists = wanted.heads.iter().skip(1).cloned().map(all_with);
-        let ranges = matching.chain(undecided).chain(other_lists);
-        Span::Rows(index.clone(), ranges.collect())
+    /// Whether the result depends on objects that have no row in the ranges of the query.
+    pub(super) fn has_undecided(&self) -> bool {
+        self.exceptions.has_undecided
     }
 
     /// The number of rows that the merge has read from its partitions.
     pub(super) fn rows_read(&self) -> u64 {
         let seeks = self.ranges.iter().map(|rows| match rows {
             PartitionRows::Common { rows, .. } => rows.seeks,
+            PartitionRows::Alternatives(rows) => rows.seeks,
             _ => 0,
         });
         self.rows_read + seeks.sum::<u64>()
@@ -352,11 +313,11 @@ impl PartitionRows<'_> {
         expired: &BTreeSet<String>,
         is_reversed: bool,
     ) -> Result<bool, OdgmError> {
-        while self.read_any(row, is_reversed)? {
+        while self.read_any(&mut row.bytes, is_reversed)? {
             if row.is_computed || (own.is_empty() && expired.is_empty()) {
                 return Ok(true);
             }
-            let (id, _) = parse_row(&row.object)?;
+            let (id, _) = parse_row(&row.bytes.object)?;
             if !own.contains_key(id) && !expired.contains(id) {
                 return Ok(true);
             }
@@ -364,26 +325,17 @@ impl PartitionRows<'_> {
         Ok(false)
     }
 
-    fn read_any(&mut self, row: &mut Row, is_reversed: bool) -> Result<bool, OdgmError> {
-        let mut fill = |position: &[u8], object: &[u8]| {
-            position.clone_into(&mut row.position);
-            object.clone_into(&mut row.object);
-            if is_reversed {
-                invert(&mut row.position);
-            }
+    fn read_any(&mut self, row: &mut RowBytes, is_reversed: bool) -> Result<bool, OdgmError> {
+        let (record, prefix_bytes) = match self {
+            Self::Stored { rows, prefix_bytes } => (rows.next_record()?, *prefix_bytes),
+            Self::Common { rows, prefix_bytes } => (rows.next_record()?, *prefix_bytes),
+            Self::Alternatives(rows) => return rows.read(row),
+            Self::Computed(rows) => return Ok(rows.pop_front().map(|it| *row = it).is_some()),
         };
-        let filled = match self {
-            Self::Stored { rows, prefix_bytes } => rows
-                .next_record()?
-                .map(|(key, object)| fill(&key[*prefix_bytes..], object)),
-            Self::Common { rows, prefix_bytes } => rows
-                .next_record()?
-                .map(|(key, object)| fill(&key[*prefix_bytes..], object)),
-            Self::Computed(rows) => rows
-                .pop_front()
-                .map(|next| fill(&next.key[SCAN_PREFIX.len()..], next.object.as_bytes())),
-        };
-        Ok(filled.is_some())
+        if let Some((key, value)) = record {
+            row.set(&key[prefix_bytes..], value, is_reversed);
+        }
+        Ok(record.is_some())
     }
 }
 
@@ -396,14 +348,14 @@ impl QueriedPartition {
     }
 
     /// The rows that a query finds in an index that is built.
-    fn rows_in(
-        &self,
+    fn rows_in<'r>(
+        &'r self,
         class: ClassId,
         query: &QueryObjects,
         index: &StoredIndex,
-        wanted: &IndexRanges,
+        wanted: &'r IndexRanges,
         exceptions: &mut Exceptions,
-    ) -> Result<Vec<PartitionRows<'_>>, OdgmError> {
+    ) -> Result<Vec<PartitionRows<'r>>, OdgmError> {
         let state = self.reader.scan_source();
         let prefix = self.reader.space().index_rows_prefix(class, index.number);
         let key = |rest: &[u8]| [&prefix, rest].concat();
@@ -424,7 +376,19 @@ impl QueriedPartition {
         exceptions.has_expiry |= has_expiry_rows || !query.index.has_rules();
         exceptions.has_undecided |= !undecided.is_empty();
         exceptions.list_bits |= index.list_bits;
-        let computed = self.rows_outside_index(class, query, undecided, replaced)?;
+        let computed = self.rows_outside_index(class, query, wanted, undecided, replaced)?;
+        let computed = computed.into_iter().flatten();
+
+        if query.alternatives().is_some() {
+            let rows = RangeRows::new(state, prefix.clone(), &wanted.matching, query.is_reversed);
+            let rows = if query.is_merged {
+                rows.merged()?
+            } else {
+                rows
+            };
+            let rows = PartitionRows::Alternatives(Box::new(rows));
+            return Ok(once(rows).chain(computed).collect());
+        }
 
         let prefix_bytes = prefix.len() + 1; // with the section
         let directed = |range: &Range<Vec<u8>>| match stored(range) {
@@ -435,40 +399,39 @@ impl QueriedPartition {
             head: key(head),
             rows: directed(range),
         };
-        let ranges = wanted.matching.iter().map(|range| {
-            let Some((first, others)) = wanted.heads.split_first() else {
-                let rows = directed(range);
-                return PartitionRows::Stored { rows, prefix_bytes };
-            };
-            let others = others.iter().map(|it| list(it, &all_with(it.clone())));
-            let rows = Intersection::new(once(list(first, range)).chain(others).collect());
-            PartitionRows::Common { rows, prefix_bytes }
-        });
-        Ok(ranges.chain(computed.into_iter().flatten()).collect())
+        let ranges = wanted
+            .matching
+            .iter()
+            .map(|WantedRange { keys: range, .. }| {
+                let Some((first, others)) = wanted.heads.split_first() else {
+                    let rows = directed(range);
+                    return PartitionRows::Stored { rows, prefix_bytes };
+                };
+                let others = others.iter().map(|it| list(it, &all_with(it.clone())));
+                let rows = Intersection::new(once(list(first, range)).chain(others).collect());
+                PartitionRows::Common { rows, prefix_bytes }
+            });
+        Ok(ranges.chain(computed).collect())
     }
 
-    /// Computes the rows that a query finds among the objects of its [`undecided_rows`], and among
+    /// Computes the rows that a query finds among the objects of its undecided rows, and among
     /// the objects whose stored rows are `replaced`, because of an uncommitted write or an expiry.
     fn rows_outside_index(
         &self,
         class: ClassId,
         query: &QueryObjects,
+        wanted: &IndexRanges,
         mut undecided: BTreeSet<String>,
-        mut replaced: BTreeSet<String>,
+        replaced: BTreeSet<String>,
     ) -> Result<[Option<PartitionRows<'_>>; 2], OdgmError> {
         let is_complete = undecided.len() <= SCAN_OBJECTS_MAX;
         undecided.retain(|id| !replaced.contains(id));
-        replaced.retain(|id| {
-            self.own
-                .get(id)
-                .is_none_or(|it| it.change != Change::Delete)
-        });
 
         let compute = |objects: BTreeSet<String>, bytes_max| {
             if objects.is_empty() {
                 return Ok(None);
             }
-            match self.compute_rows(class, query, objects, bytes_max)? {
+            match self.compute_rows(class, query, wanted, objects, bytes_max)? {
                 Some(rows) if is_complete => Ok(Some(rows)),
                 _ => Err(too_many_long_lists(query)),
             }
@@ -486,6 +449,7 @@ impl QueriedPartition {
         &self,
         class: ClassId,
         query: &QueryObjects,
+        wanted: &IndexRanges,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
         // Scans have threads of their own, so large objects do not end them.
         let (objects, more) =
@@ -497,11 +461,37 @@ impl QueriedPartition {
         let stored = objects.into_iter().map(|entry| entry.id);
         let unwritten = stored.filter(|id| !self.own.contains_key(id));
         let objects = unwritten.chain(self.written_objects());
-        self.compute_rows(class, query, objects, SCAN_BYTES_MAX)
+        self.compute_rows(class, query, wanted, objects, SCAN_BYTES_MAX)
     }
 
-    /// Computes the rows that a query finds among these objects. `None` if their compared fields
-    /// have more than `bytes_max`.
+    /// The rows of the objects that a query lists. Without an order, the position of an object is
+    /// its rank, and the object need not exist.
+    fn listed_rows(
+        &self,
+        class: ClassId,
+        query: &QueryObjects,
+        wanted: &IndexRanges,
+        listed: &ListedObjects,
+    ) -> Result<PartitionRows<'_>, OdgmError> {
+        let objects = self.own_part(listed);
+        if query.index.fields.is_empty() {
+            let rows = objects.map(|object| RowBytes {
+                position: object.rank.to_be_bytes().into(),
+                object: object.id.clone().into(),
+            });
+            let rows = rows.filter(|row| row.position[..] > query.after[..]);
+            return Ok(PartitionRows::Computed(rows.collect()));
+        }
+        let ids = objects.map(|object| object.id.clone());
+        let rows = self.compute_rows(class, query, wanted, ids, QUERY_BYTES_MAX)?;
+        rows.ok_or_else(|| {
+            let detail = format!("the query sorts more than {QUERY_BYTES_MAX} bytes of values");
+            OdgmError::Query(Problem::new(Code::Invalid, detail).hint("pass fewer ids"))
+        })
+    }
+
+    /// Computes the rows that a query finds among those of these objects that exist. `None` if
+    /// their compared fields have more than `bytes_max`.
     ///
     /// # Errors
     /// [`OdgmError::Query`] if a condition compares a whole list; [`OdgmError::Outdated`].
@@ -509,16 +499,26 @@ impl QueriedPartition {
         &self,
         class: ClassId,
         query: &QueryObjects,
+        wanted: &IndexRanges,
         objects: impl IntoIterator<Item = String>,
         bytes_max: usize,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
-        let first_list = row_lists(&query.index, &query.conditions).swap_remove(0);
-        let ranges = remaining_rows(SCAN_PREFIX, query, &first_list);
+        // For a field whose elements or words are wanted: the test, and its condition in the rows.
+        let element_tests = query.index.parsed_fields().map(|field| {
+            let mut pairs = query.conditions.iter().zip(&wanted.first_list);
+            let pair = pairs.find(|(it, _)| it.field == field.path && is_about_elements(it));
+            pair.map(|(condition, in_row)| (Test::new(field, condition), in_row))
+        });
+        let element_tests: Vec<_> = element_tests.collect();
+        let section = section(&query.index, &wanted.first_list);
+
         let mut rows = Vec::new();
         let mut read_bytes = 0;
         let mut outdated = Vec::new();
         'objects: for object in objects {
-            let queried = self.object(class, &object)?;
+            let Some(queried) = self.find(class, &object)? else {
+                continue;
+            };
             let computed = query.index.parsed_fields().filter(|it| it.is_computed());
             if queried.is_outdated_in(&query.index)?
                 || queried.lacks_any(computed.map(IndexField::key))?
@@ -527,7 +527,7 @@ impl QueriedPartition {
                 continue;
             }
             let mut values = Vec::new();
-            for field in query.index.parsed_fields() {
+            for (field, element_test) in query.index.parsed_fields().zip(&element_tests) {
                 let value = queried.value(field.key())?;
                 read_bytes += value.as_deref().map_or(0, <[u8]>::len);
                 if read_bytes > bytes_max {
@@ -535,13 +535,14 @@ impl QueriedPartition {
                 }
 
                 let conditions = || query.conditions.iter().filter(|it| it.field == field.path);
-                let mut pairs = query.conditions.iter().zip(&*first_list);
-                let wanted = pairs.find(|(it, _)| it.field == field.path && is_about_elements(it));
-                if let Some((condition, in_row)) = wanted {
-                    if !meets_condition(field, condition, value.as_deref()) {
-                        continue 'objects;
-                    }
-                    values.extend(value_key(field, &in_row.scalar()));
+                if let Some((test, in_row)) = element_test {
+                    let content = value.as_deref();
+                    let key = match in_row.operator() {
+                        ConditionOperator::HasAny => test.element_in(content),
+                        _ => (test.passes(content)).then(|| value_key(field, &in_row.scalar())),
+                    };
+                    let Some(key) = key else { continue 'objects };
+                    values.extend(key);
                     continue;
                 }
 
@@ -555,21 +556,20 @@ impl QueriedPartition {
                     return Err(OdgmError::Query(condition.compares_list(&subject)));
                 }
             }
-            let key = row_key(SCAN_PREFIX.to_vec(), &values, &object);
-            if ranges.iter().any(|range| range.contains(&key)) {
-                rows.push(ScannedRow { key, object });
+            let key = row_key(vec![section], &values, &object);
+            if let Some(position) = wanted.position_of(&key) {
+                let mut row = RowBytes::default();
+                row.set(position, object.as_bytes(), query.is_reversed);
+                rows.push(row);
             }
         }
         check_none_outdated(outdated)?;
-        rows.sort_unstable_by(|left, right| left.key.cmp(&right.key));
-        if query.is_reversed {
-            rows.reverse();
-        }
+        rows.sort_unstable();
         Ok(Some(PartitionRows::Computed(rows.into())))
     }
 }
 
-/// The objects of some [`undecided_rows`], up to one more than [`SCAN_OBJECTS_MAX`].
+/// The objects of some undecided rows, up to one more than [`SCAN_OBJECTS_MAX`].
 fn undecided_objects<'u>(
     undecided: impl Iterator<Item = Records<'u>>,
 ) -> Result<BTreeSet<String>, OdgmError> {
@@ -582,27 +582,6 @@ fn undecided_objects<'u>(
         }
     }
     Ok(objects)
-}
-
-/// Checks that the position of a query has the values that its conditions select. With those of
-/// another query, it would silently skip all objects or none.
-fn check_position(query: &QueryObjects) -> Result<(), OdgmError> {
-    if query.after.is_empty() {
-        return Ok(());
-    }
-    // without the section
-    let mut head =
-        head_of(&query.index, &row_lists(&query.index, &query.conditions)[0]).split_off(1);
-    if query.is_reversed {
-        invert(&mut head);
-    }
-    if query.after.starts_with(&head) {
-        return Ok(());
-    }
-    let problem = Problem::new(Code::Invalid, "the cursor is from other conditions");
-    Err(OdgmError::Query(
-        problem.hint("begin the query again, without the cursor"),
-    ))
 }
 
 fn too_many_long_lists(query: &QueryObjects) -> OdgmError {
@@ -621,30 +600,4 @@ fn too_many_long_lists(query: &QueryObjects) -> OdgmError {
         query.index.name
     );
     OdgmError::Query(Problem::new(Code::Invalid, detail).hint(hint))
-}
-
-/// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of
-/// all rows in its section of the index, and `conditions` are the first of its [`row_lists`].
-fn remaining_rows(
-    prefix: &[u8],
-    query: &QueryObjects,
-    conditions: &[Condition],
-) -> Vec<Range<Vec<u8>>> {
-    let remaining = |Range { start, end }: Range<Vec<u8>>| {
-        if query.after.is_empty() {
-            return start..end;
-        }
-        let mut last = [prefix, &query.after].concat();
-        if query.is_reversed {
-            invert(&mut last[prefix.len()..]);
-            return start..end.min(last);
-        }
-        last.push(0); // the first key after it
-        start.max(last)..end
-    };
-    let ranges = matching_ranges(prefix, &query.index, conditions).into_iter();
-    ranges
-        .map(remaining)
-        .filter(|range| !range.is_empty())
-        .collect()
 }

@@ -6,11 +6,12 @@ use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::indexes::IndexField;
 use oprc_types::scalar::Scalar;
-use oprc_types::wire::{ObjectEntry, ProbeKeys, QueryMatch, QueryObjects};
+use oprc_types::wire::{ObjectEntry, ProbeKeys, QueryMatch, QueryObjects, QueryPage};
 
 use super::extent::Span;
 use super::keys::{MAIN_SECTION, all_with, has_missing_value, push_field, row_key};
 use super::query::QueryReader;
+use super::query_ranges::IndexRanges;
 use super::query_rows::{RowMerge, parse_row};
 use crate::error::OdgmError;
 
@@ -98,35 +99,36 @@ impl QueryReader {
         Ok(Some(holders))
     }
 
-    /// Returns the next `items` objects that have a key in the index of `query`, and whether more
-    /// follow. `None` if a partition does not have the whole index.
+    /// Returns the next `items` objects that have a key in the index of `query`. `None` if a
+    /// partition does not have the whole index.
     ///
     /// # Errors
     /// The database cannot be read.
-    pub fn keys(
-        &self,
-        query: &QueryObjects,
-        items: usize,
-    ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
-        let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query)? else {
+    pub fn keys(&self, query: &QueryObjects, items: usize) -> Result<Option<QueryPage>, OdgmError> {
+        let wanted = IndexRanges::of(query)?;
+        let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query, &wanted)? else {
             return Ok(None);
         };
         let mut page = Vec::new();
         while page.len() < items
             && let Some(row) = rows.first()
         {
-            let (id, tag) = parse_row(&row.object)?;
+            let (id, tag) = parse_row(&row.bytes.object)?;
             page.push(QueryMatch {
                 object: ObjectEntry {
                     id: id.to_owned(),
                     tag: tag.unwrap_or_default(),
                 },
-                position: Bytes::copy_from_slice(&row.position),
+                position: Bytes::copy_from_slice(&row.bytes.position),
                 ..QueryMatch::default()
             });
             rows.advance()?;
         }
-        Ok(Some((page, rows.first().is_some())))
+        Ok(Some(QueryPage {
+            items: page,
+            more: rows.first().is_some(),
+            ..QueryPage::default()
+        }))
     }
 }
 

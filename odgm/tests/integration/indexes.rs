@@ -63,7 +63,7 @@ async fn by_size(partition: &Partition, class: &Class) -> Vec<String> {
                 .query(&query, 2 * OBJECTS)
                 .unwrap()
             {
-                return found;
+                return (found.items, found.more);
             }
             sleep(Duration::from_millis(5)).await;
         }

@@ -235,6 +235,7 @@ async fn find(request: Request<pb::FindRequest>) -> Result<pb::FindResponse> {
         order: message.order,
         fields: message.fields,
         after,
+        ..ObjectQuery::default()
     };
     let page = query::find(context, &class, wanted, first.limit, first.consistency).await?;
     let next = query::next_cursor(&page).unwrap_or_default();

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_mesh::listings::{Found, ItemPage, PlannedQuery, QueryHosts, Total};
 use oprc_types::catalog::CatalogView;
-use oprc_types::error::Code;
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::indexes::{ObjectQuery, QueryOutput, QueryRequest};
 use oprc_types::limits::QUERY_COUNT_MAX;
@@ -46,24 +46,51 @@ pub(crate) fn next_cursor(page: &ItemPage<QueryMatch>) -> Option<String> {
     last.map(|last| encode_position(ListingKind::Query, &last.position))
 }
 
+/// Plans the query of a client.
+///
+/// # Errors
+/// Those of [`Context::find_class`] and [`PlannedQuery::new`].
+pub(super) async fn plan(
+    context: &Context,
+    class: &ClassName,
+    request: QueryRequest,
+    consistency: Option<Consistency>,
+) -> Result<PlannedQuery> {
+    // before the wait: decoded lists take far more memory than their request counts
+    request.query.check_limits()?;
+    let (view, deployed) = context.find_class(class).await?;
+    let consistency = context.state.consistency(consistency);
+    Ok(PlannedQuery::new(request, &deployed, &view, consistency)?)
+}
+
 /// Runs the query of a client.
 ///
 /// # Errors
 /// `invalid` for a malformed query or a scan beyond its limits, `unavailable` while the index is
 /// being built.
-pub(crate) async fn run(
+async fn run(
     context: &Context,
     class: &ClassName,
     request: QueryRequest,
     consistency: Option<Consistency>,
 ) -> Result<Found> {
-    // before the wait: decoded lists take far more memory than their request counts
-    request.query.check_limits()?;
-    let (view, deployed) = context.find_class(class).await?;
-    let consistency = context.state.consistency(consistency);
-    let query = PlannedQuery::new(request, &deployed, &view, consistency)?;
-    let hosts = ClassHosts { context, class };
-    Box::pin(query.run_alone(&hosts, context.deadline.at)).await
+    let run = async {
+        let query = plan(context, class, request, consistency).await?;
+        let hosts = ClassHosts { context, class };
+        Box::pin(query.run_alone(&hosts, context.deadline.at)).await
+    };
+    Ok(run.await.map_err(as_fault_of_client)?.found)
+}
+
+/// A client has written its own query, so a missing index is a fault of its request.
+pub(super) fn as_fault_of_client(error: ApiError) -> ApiError {
+    if error.problem().kind() != Code::MissingIndex {
+        return error;
+    }
+    ApiError::from(Problem {
+        code: Code::Invalid as i32,
+        ..error.problem().clone()
+    })
 }
 
 /// Reads a page of the objects that a query finds.
@@ -80,7 +107,7 @@ pub(crate) async fn find(
     let request = QueryRequest::new(query, QueryOutput::Page(limit), true);
     match run(context, class, request, consistency).await? {
         Found::Objects(page) => Ok(page),
-        Found::Count(..) => Err(other_result()),
+        Found::Count(..) | Found::Groups(..) => Err(other_result()),
     }
 }
 
@@ -104,18 +131,18 @@ pub(crate) async fn count_objects(
         Found::Count(Total { count, more }, stale_ms) => {
             Ok((ObjectCount { count, more }, stale_ms))
         }
-        Found::Objects(_) => Err(other_result()),
+        Found::Objects(_) | Found::Groups(..) => Err(other_result()),
     }
 }
 
-fn other_result() -> ApiError {
+pub(super) fn other_result() -> ApiError {
     ApiError::new(Code::Internal, "the query has a result of another kind")
 }
 
 /// The hosts of a class, as one request of a client reaches them.
-struct ClassHosts<'a> {
-    context: &'a Context,
-    class: &'a ClassName,
+pub(super) struct ClassHosts<'a> {
+    pub(super) context: &'a Context,
+    pub(super) class: &'a ClassName,
 }
 
 impl QueryHosts for ClassHosts<'_> {

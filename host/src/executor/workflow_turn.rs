@@ -302,7 +302,12 @@ fn plan_failure(builder: WriteSetBuilder<'_>, call: &MethodCall<'_>, problem: Pr
     let is_first = call.source.kind() != Some(MessageKind::ResumedWorkflow);
     let has_run = matches!(
         problem.kind(),
-        Code::Trap | Code::CpuLimit | Code::MemoryLimit | Code::WallLimit | Code::WriteLimit
+        Code::Trap
+            | Code::CpuLimit
+            | Code::MemoryLimit
+            | Code::WallLimit
+            | Code::WriteLimit
+            | Code::MissingIndex
     );
     // A caller can correct invalid arguments. Without one, only the pause tells anyone.
     let has_caller = call.source.has_reply() || !matches!(call.source, TurnSource::Message { .. });

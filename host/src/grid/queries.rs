@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use oprc_mesh::listings::{Found, PlannedQuery, QueryHosts, Session};
+use oprc_mesh::listings::{Outcome, PlannedQuery, QueryHosts, Session};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, PartitionId};
@@ -97,22 +97,22 @@ impl ObjectClient {
     /// Runs the query of a guest, in `session` or else in a session of its own.
     ///
     /// # Errors
-    /// `invalid` for a scan or a result beyond its limits; `call-timeout` if a partition gives no
-    /// answer, or is still building the index.
+    /// Those of [`PlannedQuery::run`], but `call-timeout` if a partition gives no answer, or is
+    /// still building the index.
     pub(crate) async fn run_query(
         self: &Arc<Self>,
         class: &ClassName,
         query: &PlannedQuery,
         session: Option<&Session>,
         until: Instant,
-    ) -> Result<Found, Problem> {
+    ) -> Result<Outcome, Problem> {
         let leaders = Leaders::new(self, until);
         let found = match session {
             Some(_) => query.run(&leaders, session).await,
             None => Box::pin(query.run_alone(&leaders, until)).await,
         };
         found.map_err(|problem| match problem.kind() {
-            Code::Invalid => cannot_find(class, problem),
+            Code::Invalid | Code::MissingIndex => cannot_find(class, problem),
             // These must not look like problems of the turn's own partition.
             Code::Unavailable | Code::Deadline => {
                 Problem::new(Code::CallTimeout, problem.detail).hint("call the method again later")

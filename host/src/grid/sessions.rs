@@ -11,8 +11,8 @@ use oprc_types::id::PartitionId;
 use oprc_types::indexes::IndexField;
 use oprc_types::version::Feature;
 use oprc_types::wire::{
-    Consistency, EndSession, Invoke, Invoked, QueryObjects, ReadSession, SessionMode, TurnAge,
-    Validation,
+    ComparedField, Consistency, EndSession, Invoke, Invoked, QueryObjects, ReadSession,
+    SessionMode, TurnAge, Validation,
 };
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -206,7 +206,10 @@ impl RunSession {
 
     /// Notes that the run has searched its own class: with `plan`, or with a listing.
     pub(crate) fn add_search(&self, plan: Option<&QueryObjects>) {
-        let fields = plan.into_iter().flat_map(|plan| plan.index.parsed_fields());
+        let fields = plan.into_iter().flat_map(|plan| {
+            let compared = plan.compared.iter().map(ComparedField::parsed);
+            plan.index.parsed_fields().chain(compared)
+        });
         let mut compared = self.compared.lock();
         let compared = compared.get_or_insert_default();
         for key in fields.map(IndexField::key) {

@@ -442,6 +442,7 @@ pub(super) fn is_visible_to_guest(problem: &Problem) -> bool {
         | Code::CallDepth
         | Code::NotFound
         | Code::Invalid
+        | Code::MissingIndex
         | Code::Unauthenticated
         | Code::Denied
         | Code::NoWorker

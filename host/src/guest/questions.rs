@@ -3,11 +3,12 @@
 
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
-use oprc_types::indexes::{QueryOutput, QueryRequest};
-use oprc_types::wire::Condition;
+use oprc_types::indexes::{Aggregation, ObjectQuery, QueryOutput, QueryRequest};
+use oprc_types::wire::{Condition, Filter};
 use oprc_wasm::ObjectRead;
 use oprc_wasm::journal::{Asked, Journal};
 use prost::Message as _;
+use serde_json::json;
 
 /// Looks for a call in the journal. `subject` is the text of its [`oprc_wasm::Callee`].
 pub(super) fn ask_call(journal: &Journal, subject: &str, payload: &[u8]) -> Result<Asked, Problem> {
@@ -31,12 +32,17 @@ pub(super) fn ask_read(
             journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
         }
         ObjectRead::Query(QueryRequest { query, output, .. }) => {
-            let conditions = encoded(&query.conditions);
-            let (kind, limit) = match *output {
-                QueryOutput::Page(limit) => ("find", limit),
+            let mut conditions = encoded(&query.conditions);
+            conditions.extend(further_operators(query));
+            let (kind, limit) = match output {
+                QueryOutput::Page(limit) => ("find", *limit),
                 QueryOutput::Objects(limit) => ("query", limit.unwrap_or(0)),
                 QueryOutput::Count(_) => {
                     return journal.ask(&[b"count", class.as_bytes(), &conditions]);
+                }
+                QueryOutput::Aggregate(wanted) => {
+                    let wanted = aggregation(wanted);
+                    return journal.ask(&[b"aggregate", class.as_bytes(), &conditions, &wanted]);
                 }
             };
             let limit = limit.to_le_bytes();
@@ -46,6 +52,21 @@ pub(super) fn ask_read(
             journal.ask(&question)
         }
     }
+}
+
+/// The ids, the filter and the offset of a query. Empty if it has none of them.
+fn further_operators(query: &ObjectQuery) -> Vec<u8> {
+    if query.ids.is_none() && query.filter.is_none() && query.offset == 0 {
+        return Vec::new();
+    }
+    let filter = query.filter.as_ref().map(Filter::encode_to_vec);
+    json!([query.ids, filter, query.offset]).to_string().into()
+}
+
+fn aggregation(wanted: &Aggregation) -> Vec<u8> {
+    let functions = [&wanted.sum, &wanted.avg, &wanted.min, &wanted.max];
+    let parts = json!([wanted.group_by, functions, wanted.order, wanted.limit]);
+    parts.to_string().into()
 }
 
 fn encoded(conditions: &[Condition]) -> Vec<u8> {

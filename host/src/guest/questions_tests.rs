@@ -51,6 +51,7 @@ fn hashes_of_calls_and_reads_never_change() {
             order: "-n".into(),
             fields: vec!["title".into()],
             after: "p".into(),
+            ..ObjectQuery::default()
         },
         QueryOutput::Page(10),
         false,

@@ -151,9 +151,12 @@ impl Source<'_> {
                 if let Some(opened) = searching {
                     opened.add_search(Some(query.plan()));
                 }
-                let mut page = match client.run_query(class, &query, session, until).await? {
+                let outcome = client.run_query(class, &query, session, until).await?;
+                add_expiry(outcome.expires_in_ms);
+                let mut page = match outcome.found {
                     Found::Objects(page) => page,
                     Found::Count(total, _) => return Ok(Answer::Count(total.count)),
+                    Found::Groups(json, _) => return Ok(Answer::Groups(json.into())),
                 };
                 for found in &mut page.items {
                     add_expiry(found.expires_in_ms.take());

@@ -205,7 +205,11 @@ pub(crate) fn decide_retry(
         // another attempt would repeat nested calls that took effect
         Code::NondeterministicReplay => Some(dead()),
         // each replay of the same code would end the same way
-        Code::Invalid | Code::WriteLimit if kind == MessageKind::ResumedWorkflow => Some(dead()),
+        Code::Invalid | Code::MissingIndex | Code::WriteLimit
+            if kind == MessageKind::ResumedWorkflow =>
+        {
+            Some(dead())
+        }
         // retries would only hold up the next messages of the sender
         _ if is_refusal(problem) && kind != MessageKind::ResumedWorkflow => Some(dead()),
         _ if is_slow_request(problem) => Some(dead()),
@@ -238,6 +242,7 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
     match problem.kind() {
         Code::FunctionError
         | Code::Invalid
+        | Code::MissingIndex
         | Code::PayloadTooLarge
         | Code::ReentrantCall
         | Code::Denied => true,

@@ -1,4 +1,4 @@
-//! Counts the objects that a query finds in all groups, in short steps.
+//! Counts and aggregates the objects that a query finds in all groups, in short steps.
 
 use std::mem;
 
@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use oprc_types::error::Problem;
 use oprc_types::id::PartitionId;
+use oprc_types::indexes::Groups;
 use oprc_types::wire::{QueryCount, QueryObjects};
 
 use super::merged_pages::{PARALLEL_QUERIES_MAX, PartialAnswer, Staleness};
@@ -20,20 +21,29 @@ pub struct Total {
     pub more: bool,
 }
 
-/// Counts up to `most` objects that a planned query finds in its [`super::partition_sets`]. Returns
-/// the maximum age of the data in milliseconds, too.
+/// What all steps of a count have found.
+pub(super) struct Counted {
+    pub(super) total: Total,
+    pub(super) groups: Option<Groups>,
+    /// The maximum age of the data in milliseconds.
+    pub(super) stale_ms: Option<u64>,
+}
+
+/// Counts up to `most` objects that a planned query finds in its [`super::partition_sets`], and
+/// adds their aggregates to `groups`.
 ///
 /// `send` is that of [`read_partitions`]. It must fail for an answer that is not
 /// [`QueryCount::is_built`].
 ///
 /// # Errors
-/// Those of [`read_partitions`].
+/// Those of [`read_partitions`] and [`Groups::add`].
 pub(super) async fn count_matches<E, F>(
     plan: &QueryObjects,
     sets: Vec<Vec<PartitionId>>,
     most: u64,
+    mut groups: Option<Groups>,
     send: impl Fn(PartitionId, QueryObjects) -> F + Copy,
-) -> Result<(Total, Option<u64>), E>
+) -> Result<Counted, E>
 where
     E: From<Problem>,
     F: Future<Output = Result<QueryCount, E>>,
@@ -57,11 +67,19 @@ where
         while let Some(parts) = counts.next().await {
             for PartialAnswer { partitions, answer } in parts? {
                 staleness.add(answer.stale_ms);
-                progress.add(partitions, answer.count, answer.last);
+                if let Some(groups) = &mut groups {
+                    (answer.groups.into_iter()).try_for_each(|totals| groups.add(totals))?;
+                }
+                let unfinished = answer.unfinished.map_or(partitions, |only| vec![only]);
+                progress.add(unfinished, answer.count, answer.last);
             }
         }
     }
-    Ok((progress.result(), staleness.stale_ms()))
+    Ok(Counted {
+        total: progress.result(),
+        groups,
+        stale_ms: staleness.stale_ms(),
+    })
 }
 
 /// A count over all partitions. It does no I/O.

@@ -33,15 +33,19 @@ impl QueryAnswer for QueryCount {
     }
 }
 
-/// The partitions of a grid, in sets that one request of this query can read. No set is empty.
+/// The partitions of a grid that a query needs, in sets that one request can read. No set is empty.
 pub fn partition_sets(grid: &Grid, query: &QueryObjects) -> Vec<Vec<PartitionId>> {
     if query.is_scan {
         let ids: BTreeSet<_> = grid.partitions.iter().map(|info| info.id).collect();
         return ids.into_iter().map(|id| vec![id]).collect();
     }
 
+    let listed = query.listed.as_ref();
+    let owners: Option<BTreeSet<_>> =
+        listed.map(|listed| listed.items.iter().map(|it| it.partition).collect());
+    let is_read = |partition| owners.as_ref().is_none_or(|all| all.contains(&partition));
     let mut sets: BTreeMap<GroupId, Vec<PartitionId>> = BTreeMap::new();
-    for info in &grid.partitions {
+    for info in grid.partitions.iter().filter(|info| is_read(info.id)) {
         // The limits of a scan bound the time and the memory of one request only if it reads one
         // partition.
         sets.entry(info.group).or_default().push(info.id);

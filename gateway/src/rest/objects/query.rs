@@ -83,6 +83,7 @@ pub(crate) async fn list(
         order: params.order.unwrap_or_default(),
         fields: params.field,
         after: after.unwrap_or_default(),
+        ..ObjectQuery::default()
     };
     let page = find(&context, &class, wanted, page.limit()?, consistency.get()).await?;
     let next = next_cursor(&page);
@@ -112,8 +113,9 @@ pub(crate) async fn count(
 
 /// Query objects
 ///
-/// Finds or counts objects by the values of their fields. The request and the result are those of
-/// `objects.run-query` in a component. A class with many objects needs an index for the query.
+/// Finds, counts or aggregates objects by the values of their fields, or reads them by their ids.
+/// The request and the result are those of `objects.run-query` in a component. A class with many
+/// objects needs an index for the query.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/query", operation_id = "queryObjects",
     params(ConsistencyParam), request_body = QueryRequest,
     responses((status = 200, description = "The result.", body = QueryResult, headers(("Oprc-Stale-Ms")))))]

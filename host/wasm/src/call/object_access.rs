@@ -389,7 +389,7 @@ pub enum ObjectRead {
     Field(ObjectId, FieldKey),
     /// The objects whose ids are in a range, in id order. The answer is [`Answer::Objects`].
     List(PageRange),
-    /// The objects whose fields match a query, or their number. The answer is [`Answer::Matches`]
-    /// or [`Answer::Count`].
+    /// The objects whose fields match a query, their number, or their aggregates. The answer is
+    /// [`Answer::Matches`], [`Answer::Count`] or [`Answer::Groups`].
     Query(QueryRequest),
 }

@@ -26,8 +26,11 @@ impl objects::Host for StoreData {
     async fn get(&mut self, object: ObjectRef, name: String) -> Result<Option<Vec<u8>>> {
         let operation = "objects.get";
         let class = class(&object.class, operation)?;
-        let id = ObjectId::parse(&object.id).map_err(|error| misuse(operation, error))?;
         let key = field_key(&name, operation)?;
+        // No object has such an id, which can come from a client.
+        let Ok(id) = ObjectId::parse(&object.id) else {
+            return Ok(None);
+        };
         Ok(field_value(
             self.read(&class, ObjectRead::Field(id, key)).await?,
         )?)
@@ -82,6 +85,7 @@ impl objects::Host for StoreData {
             order: query.order,
             fields: query.fields,
             after: query.after.unwrap_or_default().into(),
+            ..ObjectQuery::default()
         };
         let read = ObjectRead::Query(QueryRequest::new(query, QueryOutput::Page(limit), may_scan));
         let Answer::Matches(page) = self.read(&class, read).await? else {
@@ -135,19 +139,34 @@ impl objects::Host for StoreData {
             Ok(request) => request,
             Err(problem) => return Ok(Err(guest_problem(problem))),
         };
-        let answer = self.read(&class, ObjectRead::Query(request)).await?;
-        let result = match &answer {
-            Answer::Matches(page) => QueryResult::Objects {
-                items: &page.items,
-                more: page.more,
-            },
-            Answer::Count(count) => QueryResult::Count(*count),
+        let (includes, is_unchecked) = (request.includes.clone(), request.is_unchecked);
+        let page = match self.read(&class, ObjectRead::Query(request)).await? {
+            Answer::Matches(page) => page,
+            Answer::Count(count) => return Ok(Ok(QueryResult::Count(count).to_json()?)),
+            Answer::Groups(json) => return Ok(Ok(String::from_utf8_lossy(&json).into_owned())),
             _ => return Err(Answer::unexpected().into()),
         };
-        Ok(Ok(result.to_json()))
+
+        let mut included = Vec::with_capacity(includes.len());
+        for include in includes {
+            let read = ObjectRead::Query(include.request(&page.items, is_unchecked)?);
+            let Answer::Matches(referenced) = self.read(&include.class, read).await? else {
+                return Err(Answer::unexpected().into());
+            };
+            included.push(include.with_objects(referenced.items));
+        }
+        let result = QueryResult::Objects {
+            items: &page.items,
+            more: page.more,
+            included: &included,
+        };
+        Ok(Ok(result.to_json()?))
     }
 
     async fn invoke(&mut self, to: ObjectRef, method: String, payload: Vec<u8>) -> CallResult {
+        if let Some(error) = self.impossible_id(&to) {
+            return Ok(Err(error));
+        }
         let callee = callee(&to.class, Some(&to.id), &method, payload, "objects.invoke")?;
         self.nested_call(callee).await
     }
@@ -160,6 +179,9 @@ impl objects::Host for StoreData {
     ) -> CallResult {
         let operation = "objects.invoke-as-caller";
         self.call.check_has_caller()?;
+        if let Some(error) = self.impossible_id(&to) {
+            return Ok(Err(error));
+        }
         let callee = Callee {
             is_as_caller: true,
             ..callee(&to.class, Some(&to.id), &method, payload, operation)?
@@ -178,6 +200,14 @@ impl StoreData {
         self.note_live_read(&|| format!("objects of the class {class}"));
         let answer = self.access.read(&self.call, class, read, self.deadline);
         answer.await
+    }
+
+    /// The error of a call to an id that no object can have. The id can come from a client, so the
+    /// guest may handle the error.
+    fn impossible_id(&mut self, callee: &ObjectRef) -> Option<objects::Error> {
+        let problem = Problem::from(ObjectId::parse(&callee.id).err()?);
+        self.refusal_of_client = Some(Box::new(problem.clone()));
+        Some(guest_error(problem))
     }
 
     /// Calls a method or function for the guest. The wait counts towards the turn's `wall_ms`, but

@@ -299,13 +299,15 @@ fn name_refusal(mut problem: Problem, refusal: Option<String>) -> Problem {
     problem
 }
 
-/// Gives a client the refusal of a call that the guest has made in its name, and has not caught.
-/// Otherwise the client would get a failure of the server.
+/// Gives a client the refusal of a call that the guest has made in its name or to an impossible id,
+/// and has not caught. Otherwise the client would get a failure of the server.
 fn uncaught_refusal(problem: Problem, data: &mut StoreData) -> Problem {
     let is_cause = |refusal: &Problem| {
         problem.kind() == Code::Trap
             && problem.detail.contains(&refusal.detail)
-            && (data.access.object().is_none() || (data.call.is_for_client && is_refusal(refusal)))
+            && (refusal.kind() == Code::Invalid
+                || data.access.object().is_none()
+                || (data.call.is_for_client && is_refusal(refusal)))
     };
     match data.refusal_of_client.take() {
         Some(refusal) if is_cause(&refusal) => Problem::new(refusal.kind(), refusal.detail)

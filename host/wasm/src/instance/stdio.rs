@@ -71,13 +71,16 @@ pub fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAcc
         | Code::CallTimeout
         | Code::Denied
         | Code::Invalid
+        | Code::MissingIndex
         | Code::NondeterministicReplay
         | Code::PayloadTooLarge => &problem.detail,
         _ => return,
     };
     let logger = guest_logger(call, access);
     // An end user gets no hint, so the developer must find the remedy for a misuse here.
-    let text = if problem.kind() == Code::Invalid && !problem.hint.is_empty() {
+    let text = if matches!(problem.kind(), Code::Invalid | Code::MissingIndex)
+        && !problem.hint.is_empty()
+    {
         &format!("{text}; {}", problem.hint)
     } else {
         text

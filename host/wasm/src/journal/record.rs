@@ -91,7 +91,7 @@ pub(super) struct AnswerRecord {
     /// The hash of the question. A run that asks something else is not the same turn.
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) question: Bytes,
-    #[prost(oneof = "Answer", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Answer", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub(super) answer: Option<Answer>,
 }
 
@@ -132,6 +132,9 @@ pub enum Answer {
     /// The number of objects that a query finds.
     #[prost(uint64, tag = "8")]
     Count(u64),
+    /// The JSON of the result of an aggregate. `Feature::QueryOperators`.
+    #[prost(bytes = "bytes", tag = "9")]
+    Groups(Bytes),
 }
 
 impl Answer {

@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::num::NonZeroU64;
 
-use bigdecimal::BigDecimal;
+use bigdecimal::{BigDecimal, RoundingMode};
 
 use super::aggregation::{Aggregation, Column};
 use crate::catalog::Collation;
@@ -13,7 +14,7 @@ use crate::limits::{QUERY_BYTES_MAX, QUERY_ITEMS_MAX};
 use crate::wire::{Aggregates, ComparedField, GroupTotals, PartialSum, SortedValue};
 
 /// Significant digits of an average, as in the decimal128 of IEEE 754.
-const AVERAGE_DIGITS: u64 = 34;
+const AVERAGE_DIGITS: NonZeroU64 = NonZeroU64::new(34).unwrap();
 
 /// The exact sum of some numbers.
 #[derive(Debug, Clone, Default)]
@@ -46,7 +47,8 @@ impl Sum {
 
     fn average(&self) -> Option<BigDecimal> {
         let values = BigDecimal::from(self.values);
-        (self.values > 0).then(|| (&self.total / values).with_prec(AVERAGE_DIGITS))
+        let quotient = (self.values > 0).then(|| &self.total / values)?;
+        Some(quotient.with_precision_round(AVERAGE_DIGITS, RoundingMode::HalfUp))
     }
 }
 
@@ -268,6 +270,16 @@ mod tests {
             r#"{{"groups":[{{"key":{{"k":"b"}},"count":3,"sum":{{"n":1}},"avg":{{"n":{third}}}}},{{"key":{{"k":"a"}},"count":1,"sum":{{"n":{large}}},"avg":{{"n":{large}}}}}]}}"#
         );
         assert_eq!(groups.to_json(&wanted, &[]), expected);
+    }
+
+    #[test]
+    fn negative_average_is_rounded_like_a_positive_one() {
+        let sum = Sum {
+            total: BigDecimal::from(-2),
+            values: 3,
+        };
+        let expected = format!("-0.{}7", "6".repeat(33));
+        assert_eq!(sum.average().unwrap().to_plain_string(), expected);
     }
 
     #[test]

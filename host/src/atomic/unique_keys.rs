@@ -16,7 +16,6 @@ use oprc_types::catalog::Index;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use oprc_types::indexes::IndexField;
-use oprc_types::scalar::Scalar;
 use oprc_types::wire::{
     Consistency, FieldWrite, ProbeKeys, QueryMatch, QueryObjects, UniqueChange,
 };
@@ -150,8 +149,7 @@ fn change_in(
 /// Checks that `writes` let no field of a unique index expire to a value. An expiry cannot be
 /// refused, so several objects could get that value.
 fn check_expiries(index: &Index, writes: &[FieldWrite]) -> Result<(), Problem> {
-    let has_initial_value = |it: &IndexField<'_>| it.value(None) != Scalar::Null;
-    for field in index.parsed_fields().filter(has_initial_value) {
+    for field in index.parsed_fields().filter(|it| it.has_default()) {
         let time = time_record(field.key(), None).key;
         if (writes.iter()).any(|write| write.key == time && write.value.is_some()) {
             let detail = format!(
@@ -266,6 +264,7 @@ async fn probe(
 
 /// Names neither the value nor the other object, because the caller may not be allowed to know
 /// them.
+/// The Rust SDK takes the name of the index from this text.
 fn violation(change: &UniqueChange) -> Problem {
     let UniqueChange { class, index, .. } = change;
     let fields: Vec<_> = index.parsed_fields().map(|field| field.path).collect();

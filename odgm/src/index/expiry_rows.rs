@@ -120,3 +120,20 @@ pub(super) fn expired_objects(
     }
     Ok(objects)
 }
+
+/// A field of `index` that returns to an initial value when it expires, and an object in which that
+/// field has an expiry. `rows` is the prefix of the index.
+pub(super) fn expiry_to_a_value<'i>(
+    state: ScanSource<'_>,
+    rows: &[u8],
+    index: &'i Index,
+) -> Result<Option<(IndexField<'i>, String)>, OdgmError> {
+    for (position, field) in ruled_fields(index).filter(|(_, it)| it.has_default()) {
+        let mut expiring = state.prefix([rows, &row(position, &[])].concat());
+        let first = expiring.next_record()?;
+        if let Some((id, _)) = first.and_then(|(_, value)| parse_row_value(value)) {
+            return Ok(Some((field, id.to_owned())));
+        }
+    }
+    Ok(None)
+}

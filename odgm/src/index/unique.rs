@@ -8,6 +8,7 @@ use oprc_types::indexes::IndexField;
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::{ObjectEntry, ProbeKeys, QueryMatch, QueryObjects, QueryPage};
 
+use super::expiry_rows::expiry_to_a_value;
 use super::extent::Span;
 use super::keys::{MAIN_SECTION, all_with, has_missing_value, push_field, row_key};
 use super::query::QueryReader;
@@ -103,8 +104,11 @@ impl QueryReader {
     /// partition does not have the whole index.
     ///
     /// # Errors
-    /// The database cannot be read.
+    /// [`OdgmError::Query`] if an expiry could make a duplicate. The database cannot be read.
     pub fn keys(&self, query: &QueryObjects, items: usize) -> Result<Option<QueryPage>, OdgmError> {
+        if query.after.is_empty() {
+            self.check_expiries(query)?;
+        }
         let wanted = IndexRanges::of(query)?;
         let Some(mut rows) = RowMerge::open(&self.partitions, self.class, query, &wanted)? else {
             return Ok(None);
@@ -129,6 +133,29 @@ impl QueryReader {
             more: rows.first().is_some(),
             ..QueryPage::default()
         }))
+    }
+
+    /// Checks that no field of a unique index expires to a value, which another object may have.
+    fn check_expiries(&self, query: &QueryObjects) -> Result<(), OdgmError> {
+        let QueryObjects { class, index, .. } = query;
+        for partition in &self.partitions {
+            let Some(stored) = partition.built_index(self.class, index)? else {
+                continue;
+            };
+            let reader = &partition.reader;
+            let rows = reader.space().index_rows_prefix(self.class, stored.number);
+            if let Some((field, id)) = expiry_to_a_value(reader.scan_source(), &rows, index)? {
+                let detail = format!(
+                    "{} of {class}/{id} expires, and its initial value would break the unique index {}",
+                    field.path, index.name
+                );
+                let hint = "let the field start as null, or end its expiry in all objects";
+                return Err(OdgmError::Query(
+                    Problem::not_run(Code::Conflict, detail).hint(hint),
+                ));
+            }
+        }
+        Ok(())
     }
 }
 

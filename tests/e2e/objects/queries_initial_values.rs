@@ -185,6 +185,13 @@ async fn default_is_a_value_in_a_unique_index(server: Server) {
     let request = class.http.patch(class.object("b").path()).json(&expiring);
     let problem = request.send().await.problem(Code::Invalid).to_string();
     assert!(problem.contains("level cannot expire"), "{problem}");
+
+    let plain = indexes(&["level"]);
+    class.redeploy(guests::initial_values(), &plain).await.ok();
+    write_expiring(&class.object("b"), "level", json!("low"), in_hours(1)).await;
+    let refused = class.redeploy(guests::initial_values(), &manifest).await;
+    let problem = refused.problem(Code::Conflict).to_string();
+    assert!(problem.contains("/b expires"), "{problem}");
 }
 
 async fn list_fails_no_query_for_other_objects(server: Server) {

@@ -70,6 +70,11 @@ impl<'a> IndexField<'a> {
         self.rule.is_some_and(|rule| rule.is_computed)
     }
 
+    /// Whether a missing field counts as a value other than null.
+    pub fn has_default(self) -> bool {
+        self.value(None) != Scalar::Null
+    }
+
     /// The value that an index has for the `content` of the field. Replicas compute rows from it,
     /// so the result never changes.
     pub fn value(self, content: Option<&'a [u8]>) -> Scalar<'a> {

@@ -124,6 +124,9 @@ pub const QUERY_INCLUDES_MAX: usize = 8;
 pub const GROUP_FIELDS_MAX: usize = 4;
 /// Sums, averages, minima and maxima of a query; more is `invalid`.
 pub const AGGREGATE_VALUES_MAX: usize = 16;
+/// Digits of a number in a sum, before and after its point; more is `invalid`. Each 64-bit float
+/// fits.
+pub const SUMMED_DIGITS_MAX: usize = 400;
 /// Objects or groups in the result of a query, and ids in its request; more is `invalid`.
 pub const QUERY_ITEMS_MAX: usize = 10_000;
 /// Size of the values in the result of a query with several objects; more is `invalid`.

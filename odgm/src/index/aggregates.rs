@@ -2,26 +2,30 @@
 //!
 //! All values are compared and added in the form of [`value_keys`]. If the index has all aggregated
 //! fields, its rows have these bytes, and no object is read for them. The bytes do not tell how a
-//! value is written, so the key and the extremes of each group are read from one object at the end.
+//! value is written, so the key and the extremes of such a group are read from one object each.
 
 use std::collections::HashMap;
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
-use oprc_types::indexes::value_keys::{self, LIST, NULL, RECORD, number_of, take_value};
+use oprc_types::indexes::value_keys::{
+    self, LIST, NULL, RECORD, number_of, sorted_elements, sorted_value, take_value,
+};
 use oprc_types::indexes::{Groups, IndexField, Sum};
-use oprc_types::limits::QUERY_ITEMS_MAX;
-use oprc_types::scalar::Scalar;
+use oprc_types::limits::{QUERY_BYTES_MAX, QUERY_ITEMS_MAX};
 use oprc_types::wire::{Aggregates, GroupTotals, QueryObjects, SortedValue};
 
 use super::filter::compared_field;
-use super::keys::{is_about_elements, value_key};
+use super::keys::is_about_elements;
 use super::own_writes::QueriedObject;
 use super::query_rows::{QueriedPartition, check_none_outdated};
 use crate::error::OdgmError;
+use crate::storage::read_meter;
 
 /// What a group counts for the size of a response, beside its values.
 const GROUP_BYTES: usize = 32;
+/// What the read meter counts for the work on each value that is added to a group.
+const VALUE_WORK_BYTES: usize = 64;
 
 /// The groups of one request.
 pub(super) struct Aggregator<'q> {
@@ -31,8 +35,8 @@ pub(super) struct Aggregator<'q> {
     fields: Vec<IndexField<'q>>,
     /// The position of each field in the index, if its rows have all fields.
     in_index: Option<Vec<usize>>,
-    /// The value of each field in the current object.
-    values: Vec<Vec<u8>>,
+    /// The value of each field in the current object. A value from a row lacks its JSON.
+    values: Vec<SortedValue>,
     /// By the joined values of their keys.
     groups: HashMap<Vec<u8>, Group>,
     /// About the size of the groups in a response.
@@ -58,14 +62,15 @@ struct Group {
 /// A value, and an object that has it. The default stands for no value.
 #[derive(Clone, Default)]
 struct Held {
-    value: Vec<u8>,
+    value: SortedValue,
     partition: usize,
     id: String,
 }
 
 impl Held {
-    fn set(&mut self, value: &[u8], source: Source<'_>) {
-        value.clone_into(&mut self.value);
+    fn set(&mut self, value: &SortedValue, source: Source<'_>) {
+        self.value.key.clone_from(&value.key);
+        self.value.json.clone_from(&value.json);
         source.id.clone_into(&mut self.id);
         self.partition = source.partition;
     }
@@ -91,7 +96,7 @@ impl<'q> Aggregator<'q> {
             query,
             wanted,
             in_index: fields.iter().map(position_in_index).collect(),
-            values: vec![Vec::new(); fields.len()],
+            values: vec![SortedValue::default(); fields.len()],
             fields,
             groups: HashMap::new(),
             bytes: 0,
@@ -111,19 +116,16 @@ impl<'q> Aggregator<'q> {
         let mut rest = position;
         for (number, field) in self.query.index.parsed_fields().enumerate() {
             let stored = take_value(&mut rest, field.is_descending);
-            for (value, _) in self
-                .values
-                .iter_mut()
-                .zip(in_index)
-                .filter(|it| *it.1 == number)
-            {
-                stored.clone_into(value);
+            let values = self.values.iter_mut().zip(in_index);
+            for (value, _) in values.filter(|(_, position)| **position == number) {
+                value.json.clear();
+                stored.clone_into(&mut value.key);
                 if field.is_descending {
-                    value_keys::invert(value);
+                    value_keys::invert(&mut value.key);
                 }
             }
         }
-        if self.values.iter().any(|value| *value == [LIST]) {
+        if self.values.iter().any(|value| value.key == [LIST]) {
             return Ok(false);
         }
         self.add_values(source).map(|()| true)
@@ -138,14 +140,9 @@ impl<'q> Aggregator<'q> {
         let mut lists = Vec::new();
         for (position, field) in self.fields.iter().enumerate() {
             let content = object.value(field.key())?;
-            let value = field.value(content.as_deref());
-            self.values[position] = value_key(*field, &value);
-            if position < self.wanted.group_by.len() && matches!(value, Scalar::List(_)) {
-                let mut elements: Vec<_> =
-                    value.elements().map(|it| value_key(*field, &it)).collect();
-                elements.sort_unstable();
-                elements.dedup();
-                lists.push((position, elements));
+            self.values[position] = sorted_value(*field, content.as_deref());
+            if position < self.wanted.group_by.len() && self.values[position].key == [LIST] {
+                lists.push((position, sorted_elements(*field, content.as_deref())));
             }
         }
 
@@ -160,6 +157,9 @@ impl<'q> Aggregator<'q> {
                 combination /= elements.len();
             }
             self.add_values(source)?;
+            if self.bytes > 2 * QUERY_BYTES_MAX {
+                return Err(OdgmError::Query(Groups::too_many()));
+            }
         }
         Ok(())
     }
@@ -173,7 +173,7 @@ impl<'q> Aggregator<'q> {
             OdgmError::Query(Problem::new(Code::Invalid, detail).hint(hint))
         };
         if let Some(position) =
-            (self.values.iter()).position(|it| matches!(it[..], [LIST | RECORD]))
+            (self.values.iter()).position(|it| matches!(it.key[..], [LIST | RECORD]))
         {
             return Err(unfit(
                 position,
@@ -183,9 +183,12 @@ impl<'q> Aggregator<'q> {
 
         let (key, rest) = self.values.split_at(self.wanted.group_by.len());
         let (summed, compared) = rest.split_at(self.wanted.sums.len());
-        let group = self.groups.entry(key.concat()).or_insert_with(|| {
-            self.bytes += GROUP_BYTES + 2 * self.values.iter().map(Vec::len).sum::<usize>();
-            let held = |value: &Vec<u8>| {
+        let value_bytes: usize = self.values.iter().map(|value| value.key.len()).sum();
+        read_meter::count(value_bytes + self.values.len() * VALUE_WORK_BYTES);
+        let joined = key.iter().flat_map(|value| &value.key).copied().collect();
+        let group = self.groups.entry(joined).or_insert_with(|| {
+            self.bytes += GROUP_BYTES + 2 * value_bytes;
+            let held = |value: &SortedValue| {
                 let mut held = Held::default();
                 held.set(value, source);
                 held
@@ -200,17 +203,17 @@ impl<'q> Aggregator<'q> {
 
         group.count += 1;
         for (position, (sum, value)) in (key.len()..).zip(group.sums.iter_mut().zip(summed)) {
-            if *value != [NULL] {
-                let number = number_of(value);
+            if value.key != [NULL] {
+                let number = number_of(&value.key);
                 sum.add(number.ok_or_else(|| unfit(position, "not a number that can be added"))?);
             }
         }
         for (position, (extreme, value)) in group.extremes.iter_mut().zip(compared).enumerate() {
             let is_beyond = match position < self.wanted.minima.len() {
-                true => *value < extreme.value,
-                false => *value > extreme.value,
+                true => value.key < extreme.value.key,
+                false => value.key > extreme.value.key,
             };
-            if *value != [NULL] && (is_beyond || extreme.value.is_empty()) {
+            if value.key != [NULL] && (is_beyond || extreme.value.key.is_empty()) {
                 extreme.set(value, source);
             }
         }
@@ -227,19 +230,23 @@ impl<'q> Aggregator<'q> {
         let mut outdated = Vec::new();
         let mut written = |held: Vec<Held>, fields: &[IndexField<'_>]| {
             let values = held.into_iter().zip(fields).map(|(held, field)| {
-                let mut json = String::new();
-                if !matches!(held.value[..], [] | [NULL]) {
-                    objects_read += 1;
-                    let object = partitions[held.partition].object(class, &held.id)?;
-                    // The row of such an object has the value that its upgrade will store.
-                    if object.is_outdated_in(&self.query.index)? {
-                        outdated.push(object.id);
-                    } else {
-                        json = json_of(&object, *field, &held.value)?;
-                    }
+                let Held {
+                    value,
+                    partition,
+                    id,
+                } = held;
+                if !value.json.is_empty() || matches!(value.key[..], [] | [NULL]) {
+                    return Ok(value);
                 }
-                let key = held.value;
-                Ok(SortedValue { key, json })
+                objects_read += 1;
+                let object = partitions[partition].object(class, &id)?;
+                let content = object.value(field.key())?;
+                // The row of such an object has the value that its upgrade will store.
+                if object.is_outdated_in(&self.query.index)? {
+                    outdated.push(object.id);
+                }
+                let json = sorted_value(*field, content.as_deref()).json;
+                Ok(SortedValue { json, ..value })
             });
             values.collect::<Result<Vec<_>, OdgmError>>()
         };
@@ -259,15 +266,4 @@ impl<'q> Aggregator<'q> {
         check_none_outdated(outdated)?;
         Ok((groups, objects_read))
     }
-}
-
-/// The JSON of the value or element of a field that has these bytes.
-fn json_of(
-    object: &QueriedObject<'_>,
-    field: IndexField<'_>,
-    key: &[u8],
-) -> Result<String, OdgmError> {
-    let content = object.value(field.key())?;
-    let json = value_keys::json_of(key, field, content.as_deref());
-    json.ok_or_else(|| OdgmError::corrupt("an index row", "its object has another value"))
 }

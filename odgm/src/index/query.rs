@@ -184,7 +184,7 @@ impl QueryReader {
         }
         let bytes_max = SEARCH_ROWS_MAX * SEEK_BYTES;
         read_within(bytes_max, || read(self, query)).unwrap_or_else(|| {
-            if query.filter.is_some() || query.listed.is_some() {
+            if !query.compared.is_empty() || query.listed.is_some() {
                 let detail = format!("the query reads more than {bytes_max} bytes of objects");
                 let hint = "let it examine fewer objects, or compare smaller fields";
                 return Err(OdgmError::Query(

@@ -33,7 +33,7 @@ impl Sum {
     /// The form in which a host sends it.
     pub fn to_partial(&self) -> PartialSum {
         PartialSum {
-            total: self.total.to_scientific_notation(),
+            total: self.total.normalized().to_scientific_notation(),
             values: self.values,
         }
     }
@@ -43,6 +43,11 @@ impl Sum {
         self.total += total.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         self.values += partial.values;
         Ok(())
+    }
+
+    /// At least the number of digits that the sum has without an exponent.
+    fn digits(&self) -> usize {
+        (self.total.digits() + self.total.fractional_digit_count().unsigned_abs()) as usize
     }
 
     fn average(&self) -> Option<BigDecimal> {
@@ -98,15 +103,16 @@ impl Groups {
             Entry::Vacant(new) => {
                 let values = [&totals.key, &totals.minima, &totals.maxima];
                 let texts = values.into_iter().flatten().map(|value| &value.json);
-                let sums = totals.sums.iter().map(|sum| &sum.total);
-                self.bytes += texts.chain(sums).map(String::len).sum::<usize>();
+                self.bytes += texts.map(String::len).sum::<usize>();
                 new.insert(Group::new(&self.aggregates, totals.key))
             }
         };
 
         group.count += totals.count;
         for (sum, partial) in group.sums.iter_mut().zip(&totals.sums) {
+            let digits = sum.digits();
             sum.join(partial)?;
+            self.bytes += sum.digits().saturating_sub(digits);
         }
         for (least, value) in group.minima.iter_mut().zip(totals.minima) {
             if least.key.is_empty() || (!value.key.is_empty() && value.key < least.key) {
@@ -270,6 +276,15 @@ mod tests {
             r#"{{"groups":[{{"key":{{"k":"b"}},"count":3,"sum":{{"n":1}},"avg":{{"n":{third}}}}},{{"key":{{"k":"a"}},"count":1,"sum":{{"n":{large}}},"avg":{{"n":{large}}}}}]}}"#
         );
         assert_eq!(groups.to_json(&wanted, &[]), expected);
+    }
+
+    #[test]
+    fn sums_count_with_all_their_digits() {
+        let json = r#"{"group_by": ["k"], "sum": ["n"]}"#;
+        let wanted: Aggregation = serde_json::from_str(json).unwrap();
+        let mut groups = Groups::new(wanted.aggregates());
+        groups.add(totals("a", 1, "1e399")).unwrap();
+        assert!(groups.bytes >= 399, "{}", groups.bytes);
     }
 
     #[test]

@@ -20,9 +20,10 @@ use bigdecimal::num_bigint::BigInt;
 use super::definition::IndexField;
 use super::time::IndexTime;
 use crate::catalog::{Collation, FieldRule};
-use crate::limits::{INDEX_TEXT_BYTES_MAX, INDEX_VALUE_BYTES_MAX};
+use crate::limits::{INDEX_TEXT_BYTES_MAX, SUMMED_DIGITS_MAX};
 use crate::ordered_text::{ESCAPE, ESCAPED_ZERO, push_bytes};
 use crate::scalar::{Scalar, json_at};
+use crate::wire::SortedValue;
 
 /// The first byte of a missing value.
 pub const NULL: u8 = 0x01;
@@ -90,7 +91,7 @@ pub fn take_value<'v>(values: &mut &'v [u8], is_descending: bool) -> &'v [u8] {
 }
 
 /// The number with these bytes in ascending order. `None` for another type, and for a number with
-/// more than [`INDEX_VALUE_BYTES_MAX`] digits before or after its point.
+/// more than [`SUMMED_DIGITS_MAX`] digits before or after its point.
 pub fn number_of(key: &[u8]) -> Option<BigDecimal> {
     let [NUMBER, sign, magnitude @ ..] = key else {
         return None;
@@ -107,29 +108,42 @@ pub fn number_of(key: &[u8]) -> Option<BigDecimal> {
     let exponent = i64::from(i32::from_be_bytes(*exponent) ^ i32::MIN);
     let (_, digits) = rest.split_last()?;
     let scale = i64::try_from(digits.len()).ok()? - exponent;
-    if usize::try_from(exponent.max(scale)).ok()? > INDEX_VALUE_BYTES_MAX {
+    if usize::try_from(exponent.max(scale)).ok()? > SUMMED_DIGITS_MAX {
         return None;
     }
     let number = BigDecimal::new(BigInt::parse_bytes(digits, 10)?, scale);
     Some(if *sign == 0 { -number } else { number })
 }
 
-/// The JSON of the value or element in the `content` of a field that has the bytes `key`, in
-/// ascending order.
-pub fn json_of(key: &[u8], field: IndexField<'_>, content: Option<&[u8]>) -> Option<String> {
-    let has_key = |value: &Scalar<'_>| {
-        let mut own = Vec::new();
-        push_value(&mut own, field, value);
-        own == key
-    };
-    let whole = field.value(content);
+/// The value in the `content` of a field. Null, a list and a record have no JSON in the result.
+pub fn sorted_value(field: IndexField<'_>, content: Option<&[u8]>) -> SortedValue {
+    let value = field.value(content);
     let document = content.and_then(|content| std::str::from_utf8(content).ok());
     let stored = document.and_then(|document| json_at(document, field.pointer()));
-    // The stored JSON comes first, because it can have the `$type` of an SDK.
-    let mut written = stored.into_iter().chain(whole.written_elements());
-    match written.find(|json| has_key(&Scalar::of_field(json.as_bytes(), ""))) {
-        Some(json) => Some(json.to_owned()),
-        None => whole.to_json().filter(|_| has_key(&whole)),
+    sorted(field, &value, stored)
+}
+
+/// The distinct elements of a list in the `content` of a field, in ascending order.
+pub fn sorted_elements(field: IndexField<'_>, content: Option<&[u8]>) -> Vec<SortedValue> {
+    let written = field.value(content).written_elements();
+    let element = |json: &str| sorted(field, &Scalar::of_field(json.as_bytes(), ""), Some(json));
+    let mut elements: Vec<_> = written.map(element).collect();
+    elements.sort_by(|left, right| left.key.cmp(&right.key));
+    elements.dedup_by(|left, right| left.key == right.key);
+    elements
+}
+
+fn sorted(field: IndexField<'_>, value: &Scalar<'_>, stored: Option<&str>) -> SortedValue {
+    let mut key = Vec::new();
+    push_value(&mut key, field, value);
+    // A single value that is stored as a JSON object has the `$type` of an SDK.
+    let tagged = stored.filter(|json| json.starts_with('{'));
+    let json = value
+        .to_json()
+        .map(|json| tagged.map_or(json, str::to_owned));
+    SortedValue {
+        key,
+        json: json.unwrap_or_default(),
     }
 }
 
@@ -270,23 +284,21 @@ mod tests {
         for json in ["0", "-0.0", "12.50", "-0.001", "1e300", "-9007199254740993"] {
             assert_eq!(number_of(&key(json)), json.parse().ok(), "{json}");
         }
-        for json in ["1e5000", "1e-5000", "\"1\"", "null"] {
+        for json in ["1e400", "1e-401", "\"1\"", "null"] {
             assert_eq!(number_of(&key(json)), None, "{json}");
         }
     }
 
     #[test]
-    fn value_is_found_as_it_is_written() {
+    fn values_keep_their_json() {
         let field = IndexField::ascending("a");
         let tagged = r#"{"$type":"bigint","$value":5}"#;
-        for (content, expected) in [
-            (tagged, Some(tagged)),
-            ("[4, 5.0]", Some("5.0")),
-            ("6", None),
-        ] {
-            let json = json_of(&key("5"), field, Some(content.as_bytes()));
-            assert_eq!(json.as_deref(), expected);
-        }
+        let value = sorted_value(field, Some(tagged.as_bytes()));
+        assert_eq!((value.key, &*value.json), (key("5"), tagged));
+
+        let elements = sorted_elements(field, Some(b"[5.0, null, 4, 5]"));
+        let json: Vec<_> = elements.iter().map(|element| &*element.json).collect();
+        assert_eq!(json, ["", "4", "5.0"]);
     }
 
     #[test]

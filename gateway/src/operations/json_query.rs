@@ -94,7 +94,8 @@ impl ClientQuery<'_> {
         for include in &self.includes {
             let (context, class) = (self.hosts.context, &include.class);
             let request = include.request(&page.items, self.is_unchecked)?;
-            let query = plan(context, class, request, self.consistency).await?;
+            let query = plan(context, class, request, self.consistency).await;
+            let query = query.map_err(|error| error.problem().clone().on("include", class))?;
             let hosts = ClassHosts { context, class };
             let Found::Objects(referenced) = Box::pin(query.run(&hosts, session)).await?.found
             else {

@@ -8,6 +8,7 @@ use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::indexes::QueryRequest;
+use oprc_types::version::Feature;
 use oprc_types::wire::{
     Consistency, CountObjects, EndSession, QueryCount, QueryObjects, QueryPage,
 };
@@ -91,7 +92,7 @@ impl ObjectClient {
         let known = catalog.classes.get(class.as_str());
         let known = known.ok_or_else(|| no_partition(class))?;
         PlannedQuery::new(request, known, &catalog, Consistency::Linearizable)
-            .map_err(|problem| cannot_find(class, problem))
+            .map_err(|problem| cannot_find(&catalog, class, problem))
     }
 
     /// Runs the query of a guest, in `session` or else in a session of its own.
@@ -112,7 +113,7 @@ impl ObjectClient {
             None => Box::pin(query.run_alone(&leaders, until)).await,
         };
         found.map_err(|problem| match problem.kind() {
-            Code::Invalid | Code::MissingIndex => cannot_find(class, problem),
+            Code::Invalid | Code::MissingIndex => cannot_find(&self.catalog(), class, problem),
             // These must not look like problems of the turn's own partition.
             Code::Unavailable | Code::Deadline => {
                 Problem::new(Code::CallTimeout, problem.detail).hint("call the method again later")
@@ -122,7 +123,11 @@ impl ObjectClient {
     }
 }
 
-fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
+fn cannot_find(catalog: &CatalogView, class: &ClassName, mut problem: Problem) -> Problem {
+    // Earlier programs do not know the code.
+    if problem.kind() == Code::MissingIndex && !catalog.version().has(Feature::QueryOperators) {
+        problem.set_code(Code::Invalid);
+    }
     let detail = format!(
         "the method cannot find objects of {class}: {}",
         problem.detail

@@ -379,8 +379,10 @@ async fn upgrade(
 }
 
 fn still_upgrading(class: &ClassName) -> Problem {
-    let detail =
-        format!("the objects of {class} are getting a new state version or new initial values");
+    let detail = format!(
+        "the objects of {class} are getting a new state version, or the computed initial value of \
+         an indexed field that they lack"
+    );
     Problem::not_run(Code::Overloaded, detail)
         .retry_after_ms(UPGRADE_RETRY_MS)
         .hint(format!(

@@ -28,7 +28,7 @@ class Query(TypedDict, total=False):
 
     where: Mapping[str, object] | None
     """Conditions that an index must serve, unless the query has `ids`."""
-    ids: Collection[str] | None
+    ids: Collection[str]
     """Reads only these objects, up to 10,000, and needs no index. Ids without an object are left
     out. Without `order`, the objects have the order of their ids here.
     """
@@ -85,7 +85,9 @@ def request_of(query: Query) -> dict[str, Any]:
         raise TypeError(f"a query has no option {name}; conditions belong in `where`")
 
     request: dict[str, Any] = {"where": _conditions(query.get("where") or {})}
-    if (ids := query.get("ids")) is not None:
+    # `ids=None` is refused, because it would find all objects.
+    if "ids" in query:
+        ids = query["ids"]
         # The host leaves out impossible ids, but cannot parse a string with a lone surrogate.
         request["ids"] = [id for id in strings_of("ids", ids) if not _SURROGATE.search(id)]
     if (filter := query.get("filter")) is not None:
@@ -146,7 +148,7 @@ def _comparisons(field: str, wanted: object) -> dict[str, Any]:
         if name not in _OPERATORS:
             raise TypeError(
                 f"{field}: {name} is not one of {', '.join(_OPERATORS)}; "
-                f'for a member, write "{field}#/{name}"'
+                f'a member of a record is "{field}#/NAME"'
             )
         if name == "search" and not isinstance(value, str):
             raise TypeError(f'the search in {field} is {value!r}; pass a text, or "" for all')

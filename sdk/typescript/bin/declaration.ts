@@ -108,7 +108,9 @@ export function readDeclaration(
       const methods = reader.methods(name, type, statics);
       const handler = reader.handler(name, type, statics) ?? sharedHandler;
       if (!handler && !authorize && Object.keys(methods).length === 0) {
-        throw new Error(`the class ${name} has no public methods`);
+        throw new Error(
+          `the class ${name} has no public methods; add a method that is not \`private\`, such as one that sets its fields`,
+        );
       }
       const doc = reader.doc(type.symbol);
       return [name, { exportName, doc, state: states[index], methods, handler, authorize, calls }];

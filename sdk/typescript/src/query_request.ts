@@ -102,7 +102,10 @@ export function requestOf(query: object): JsonObject {
   } = query as Query<Members>;
   const unknown = Object.keys(others).find((name) => !PAGE_OPTIONS.includes(name));
   // The build does not check types, and a misspelt `where` must not find all objects.
-  if (unknown) refuse(`it has no option ${unknown}; conditions belong in { where: { ... } }`);
+  if (unknown) {
+    const known = ["ids", "filter", "order", ...PAGE_OPTIONS, "scan", "snapshot"].join(", ");
+    refuse(`it has no option ${unknown}; conditions belong in { where: { ... } }, beside ${known}`);
+  }
 
   return {
     where: conditionsOf(where),
@@ -153,7 +156,7 @@ function comparisonOf(field: string, name: string, value: unknown): [string, Jso
   const operator = own(OPERATORS, name);
   if (!operator) {
     const known = Object.keys(OPERATORS).join(", ");
-    refuse(`${field}: ${name} is not one of ${known}; for a member, write "${field}#/${name}"`);
+    refuse(`${field}: ${name} is not one of ${known}; a member of a record is "${field}#/NAME"`);
   }
   if (name === "search" && typeof value !== "string") {
     refuse(`the search in ${field} is ${shown(value)}; pass a text, or "" for all objects`);

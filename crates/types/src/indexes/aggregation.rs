@@ -75,9 +75,8 @@ impl Aggregation {
         if let Some(name) = names.find(|it| wanted.sort_column(&aggregates, it).is_none()) {
             let name = excerpt(name);
             return Err(invalid(format!(
-                "is ordered by {name:?}, which is not in its result"
-            ))
-            .hint("order by a field of `group_by`, by \"count()\", or as in \"-sum(total)\""));
+                "is ordered by {name:?}, which is not in its result: a field of `group_by`, count(), or a requested value such as sum(a)"
+            )));
         }
         Ok(wanted)
     }

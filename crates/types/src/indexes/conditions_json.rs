@@ -81,6 +81,16 @@ fn add_conditions(
     wanted: &RawValue,
 ) -> Result<(), Problem> {
     let wanted = wanted.get();
+    if wanted.starts_with('[') {
+        let connective = format!("${}", field.to_lowercase());
+        let advice = match CONNECTIVES.contains(&&*connective) {
+            true => format!("write {connective} in `filter`"),
+            false => "write {\"in\": [...]} for alternatives, or `has` for an element".to_owned(),
+        };
+        let field = excerpt(field);
+        let detail = format!("the condition for {field} has a list or a record; {advice}");
+        return Err(invalid(detail));
+    }
     if !wanted.starts_with('{') {
         let equal = Condition::from_json(field, ConditionOperator::Equal, wanted)?;
         conditions.push(equal);
@@ -105,10 +115,8 @@ fn add_conditions(
 
 fn operator_error(subject: &str, fault: &str) -> Problem {
     let names = OPERATORS.map(|(name, _)| name).join(", ");
-    invalid(format!("{subject} has {fault}; the operators are {names}")).hint(
-        "write alternatives as {\"$or\": [...]} in `filter`; name a member of a record as in \
-         \"address#/city\"",
-    )
+    invalid(format!("{subject} has {fault}; the operators are {names}"))
+        .hint("write an operator as in {\"gte\": 5}, and a member of a record as \"address#/city\"")
 }
 
 /// The members of a JSON object in their order, with unparsed values.

@@ -342,7 +342,9 @@ impl DeclaredState {
             .collect();
         let mut hint = format!("use one of {}", names.join(", "));
         if key == "id" {
-            hint.push_str("; the id of an object is no field, so store a copy to query by it");
+            hint.push_str(
+                "; the id is no field: each item has it, and `ids` selects objects by it",
+            );
         }
         Err(invalid(format!("the class declares no field {key:?}")).hint(hint))
     }

@@ -149,7 +149,7 @@ fn order_after<'q>(
     if ranged.len() > 1 {
         let fields = ranged.into_iter().collect::<Vec<_>>().join(" and ");
         return Err(unservable(format!(
-            "{fields} have ranges; a query can have ranges of one field"
+            "{fields} have ranges; only one field can have a range, or an `in` that orders"
         ))
         .hint(FILTER_HINT));
     }
@@ -165,7 +165,7 @@ fn order_after<'q>(
             Some(first) if first.path == path => {}
             Some(_) => {
                 return Err(unservable(format!(
-                    "{path} has a range, so the order must begin with it"
+                    "{path} has a range or is ordered by its `in`, so the order must begin with it"
                 ))
                 .hint(FILTER_HINT));
             }

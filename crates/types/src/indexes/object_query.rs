@@ -239,7 +239,7 @@ impl QueryObjects {
             return Ok(Bytes::new());
         }
         let position = cursor.strip_suffix(&self.order_checksum()).ok_or_else(|| {
-            invalid("the cursor is from another order or search, or from before a change of the class's indexes".to_owned())
+            invalid("the cursor is damaged, from another order or search, or from before a change of the class's indexes".to_owned())
                 .hint("begin the query again, without the cursor")
         })?;
         Ok(cursor.slice(..position.len()))

@@ -94,7 +94,7 @@ impl Condition {
             "{subject} is a list, which cannot be compared with one value"
         ))
         .hint(format!(
-            "look for an element with `has`; in a URL or a command, write {}@=VALUE",
+            "look for an element with `has` or `has_any`; in a URL or a command, write {}@=VALUE",
             self.field
         ))
     }

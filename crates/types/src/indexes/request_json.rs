@@ -36,7 +36,7 @@ impl QueryRequest {
     pub const JSON_BYTES_MAX: usize = 512 * KIB;
 
     /// Parses a request such as `{"where": {"total": {"gte": 5}}, "order": ["-total"]}`. Numbers
-    /// keep their exact text. A member of the request that is `null` counts as absent.
+    /// keep their exact text. A member other than `ids` that is `null` counts as absent.
     ///
     /// # Errors
     /// `invalid` for malformed JSON, for an unknown member, for a repeated member or field, and for
@@ -75,7 +75,8 @@ impl QueryRequest {
                     MEMBERS.join(", ")
                 )));
             };
-            if value.get() == "null" {
+            // Without its ids, the query would find all objects.
+            if value.get() == "null" && name != "ids" {
                 continue;
             }
             if PAGE_MEMBERS.contains(&name) && !matches!(value.get(), "[]" | "{}" | "0") {
@@ -109,7 +110,8 @@ impl QueryRequest {
             (Some(_), Some(name)) => {
                 return Err(invalid(format!(
                     "a query with `count` or `aggregate` covers all matches, so it cannot have `{name}`"
-                )));
+                ))
+                .hint("groups have their own `order` and `limit`, inside `aggregate`"));
             }
             (Some(_), None) if !totals.is_empty() => {
                 let detail = "a query cannot have both `count` and `aggregate`".to_owned();
@@ -267,6 +269,8 @@ mod tests {
             (r#"{"where": {"a": {"in": 1}}}"#, "must be an array"),
             (r#"{"where": {"a": {"in": [[1]]}}}"#, "a list or a record"),
             (r#"{"filter": {"$or": {}}}"#, "an array of filters"),
+            (r#"{"ids": null}"#, "an array of strings"),
+            (r#"{"filter": {"OR": [{"a": 1}]}}"#, "write $or"),
             (r#"{"ids": [1]}"#, "an array of strings"),
             (r#"{"offset": -1}"#, "from 0 to 1000000"),
             (r#"{"include": {"a": {}}}"#, "missing field `class`"),

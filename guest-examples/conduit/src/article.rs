@@ -1,17 +1,17 @@
-//! Articles and their comments.
+//! Articles.
 
 use chrono::{DateTime, Utc};
-use oprc::{Class, Due, FieldMap, Lazy, context, delete_object};
+use oprc::{Class, Due, Lazy, context, delete_object};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::comment::{self, Comment};
 use crate::error::{Error, Result, checked, ensure};
 use crate::favorite::Favorite;
 
 /// A list by author and tag checks each article of the author, and `retain` checks up to 32,000.
 const ARTICLES_OF_AUTHOR_MAX: u64 = 10_000;
 pub const TAGS_MAX: usize = 10;
-const COMMENTS_SHOWN: usize = 100;
 
 /// An article. The id is random, because the slug follows the title.
 #[oprc::class]
@@ -26,7 +26,7 @@ pub struct Article {
     pub author: String,
     pub created_at: DateTime<Utc>,
     pub updated_at: DateTime<Utc>,
-    comments: FieldMap<Comment>,
+    /// The API numbers the comments of an article.
     last_comment: u64,
 }
 
@@ -38,14 +38,6 @@ pub struct Edit {
     pub description: Option<String>,
     pub body: Option<String>,
     pub tag_list: Option<Vec<String>>,
-}
-
-#[derive(Clone, Serialize, Deserialize, JsonSchema)]
-pub struct Comment {
-    pub id: u64,
-    pub author: String,
-    pub body: String,
-    pub created_at: DateTime<Utc>,
 }
 
 #[oprc::methods]
@@ -74,35 +66,18 @@ impl Article {
         self.check_author(user)?;
         delete_object();
         Favorite::message(context::id(), Due::Now).sweep();
+        Comment::message(context::id(), Due::Now).sweep();
         Ok(())
     }
 
-    pub fn add_comment(&mut self, author: String, body: String) -> Result<Comment> {
+    /// Returns the id of the new comment.
+    #[atomic]
+    pub fn add_comment(&mut self, author: &str, body: String) -> Result<String> {
         check_exists()?;
         self.last_comment += 1;
-        let comment = Comment {
-            id: self.last_comment,
-            author,
-            body: checked("body", body, 1_000)?,
-            created_at: context::now().into(),
-        };
-        self.comments.insert(key_of(comment.id), comment.clone());
-        Ok(comment)
-    }
-
-    /// Returns the latest comments, the newest first.
-    pub fn comments(&self) -> Vec<Comment> {
-        let latest = self.comments.values().rev().take(COMMENTS_SHOWN);
-        latest.cloned().collect()
-    }
-
-    pub fn delete_comment(&mut self, user: &str, id: u64) -> Result<()> {
-        // An error rolls the removal back.
-        match self.comments.remove(&key_of(id)) {
-            None => Err(Error::NotFound("comment".into())),
-            Some(comment) if comment.author != user => Err(Error::Forbidden("comment".into())),
-            Some(_) => Ok(()),
-        }
+        let id = comment::id_of(&context::id(), self.last_comment);
+        Comment::at(&id).post(&context::id(), self.last_comment, author, body)?;
+        Ok(id)
     }
 
     fn apply(&mut self, edit: Edit, now: DateTime<Utc>) -> Result<()> {
@@ -143,11 +118,6 @@ fn check_exists() -> Result<()> {
 
 pub fn not_found() -> Error {
     Error::NotFound("article".into())
-}
-
-/// Leading zeros sort the keys of comments as numbers.
-fn key_of(comment: u64) -> String {
-    format!("{comment:020}")
 }
 
 /// The words of the title, and a part of the id, so that articles can have the same title.

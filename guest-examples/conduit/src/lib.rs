@@ -2,6 +2,7 @@
 
 mod account;
 mod article;
+mod comment;
 mod error;
 mod favorite;
 mod routes;

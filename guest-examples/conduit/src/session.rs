@@ -44,8 +44,8 @@ pub fn start(account: &str, password_version: u32) -> String {
 }
 
 pub fn hash_password(password: &str) -> Result<String> {
-    let is_long = password.chars().count() >= 8;
-    ensure(is_long, "password", "needs at least 8 characters")?;
+    let fits = (8..=200).contains(&password.chars().count());
+    ensure(fits, "password", "needs 8 to 200 characters")?;
     let hash = Argon2::default().hash_password(password.as_bytes());
     Ok(hash.expect("the default parameters are valid").to_string())
 }

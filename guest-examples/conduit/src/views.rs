@@ -7,7 +7,8 @@ use oprc::{Aggregate, Class, Query, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::account::{self, Account};
-use crate::article::{self, Article, Comment, TAGS_MAX};
+use crate::article::{self, Article, TAGS_MAX};
+use crate::comment::Comment;
 use crate::error::{Result, checked, ensure};
 use crate::favorite::{self, Favorite};
 use crate::session::Viewer;
@@ -118,6 +119,17 @@ pub struct Paging {
     offset: Option<u64>,
 }
 
+impl Paging {
+    /// Returns the limit and the offset.
+    fn checked(self, default_limit: u32) -> Result<(u32, u64)> {
+        let limit = self.limit.unwrap_or(default_limit);
+        let offset = self.offset.unwrap_or(0);
+        ensure((1..=100).contains(&limit), "limit", "must be 1 to 100")?;
+        ensure(offset <= 1_000_000, "offset", "can be at most 1000000")?;
+        Ok((limit, offset))
+    }
+}
+
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct List {
@@ -127,10 +139,7 @@ pub struct List {
 
 /// Returns a page of the articles that `query` finds, the newest first, and their number.
 fn page(query: Query<Article>, paging: Paging, viewer: Option<&Viewer>) -> Result<List> {
-    let (limit, offset) = (paging.limit.unwrap_or(20), paging.offset.unwrap_or(0));
-    ensure((1..=100).contains(&limit), "limit", "must be 1 to 100")?;
-    ensure(offset <= 1_000_000, "offset", "can be at most 1000000")?;
-
+    let (limit, offset) = paging.checked(20)?;
     let query = query.descending(Article::FIELDS.created_at).offset(offset);
     let query = query.select::<Summary>();
     Ok(List {
@@ -191,28 +200,41 @@ pub fn popular_tags() -> Vec<String> {
     counts.into_iter().map(|(tag, _)| tag).collect()
 }
 
+#[derive(Row, Serialize)]
+#[row(class = Comment)]
+#[serde(rename_all = "camelCase")]
+struct CommentRow {
+    #[serde(rename = "id")]
+    number: u64,
+    body: String,
+    created_at: DateTime<Utc>,
+    #[row(include)]
+    #[serde(skip)]
+    author: Author,
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CommentView {
-    id: u64,
-    body: String,
-    created_at: DateTime<Utc>,
+    #[serde(flatten)]
+    comment: CommentRow,
     updated_at: DateTime<Utc>,
     author: Profile,
 }
 
-/// Adds the authors to comments, with one query.
-pub fn comments(comments: Vec<Comment>, viewer: Option<&Viewer>) -> Vec<CommentView> {
-    let query = Account::query().ids(comments.iter().map(|comment| &comment.author));
-    let authors = query.select::<Author>().all().into_iter();
-    let authors = BTreeMap::from_iter(authors.map(|author| (author.id.clone(), author)));
-
-    let view = |comment: Comment| CommentView {
-        id: comment.id,
-        body: comment.body,
-        created_at: comment.created_at,
+/// Returns a page of the comments that `query` finds, the newest first.
+pub fn comments(
+    query: Query<Comment>,
+    paging: Paging,
+    viewer: Option<&Viewer>,
+) -> Result<Vec<CommentView>> {
+    let (limit, offset) = paging.checked(100)?;
+    let query = query.descending(Comment::FIELDS.number).offset(offset);
+    let view = |comment: CommentRow| CommentView {
         updated_at: comment.created_at,
-        author: profile(authors[&comment.author].clone(), viewer),
+        author: profile(comment.author.clone(), viewer),
+        comment,
     };
-    comments.into_iter().map(view).collect()
+    let page = query.select::<CommentRow>().find(limit);
+    Ok(page.into_iter().map(view).collect())
 }

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::{Created, Envelope, Reply};
 use crate::article::{self, Article, Edit};
+use crate::comment::{self, Comment};
 use crate::error::Result;
 use crate::favorite::{self, Favorite};
 use crate::session::Viewer;
@@ -79,8 +80,13 @@ pub async fn unmark(viewer: Viewer, Path(slug): Path<String>) -> Reply {
     article_reply(&id, &viewer)
 }
 
-pub async fn comments(viewer: Option<Viewer>, Path(slug): Path<String>) -> Reply {
-    let comments = views::comments(Article::at(id_of(slug)?).comments(), viewer.as_ref());
+pub async fn comments(
+    viewer: Option<Viewer>,
+    Path(slug): Path<String>,
+    Query(paging): Query<Paging>,
+) -> Reply {
+    let query = Comment::query().filter(Comment::FIELDS.article.eq(&id_of(slug)?));
+    let comments = views::comments(query, paging, viewer.as_ref())?;
     Ok(Json(json!({ "comments": comments })))
 }
 
@@ -94,15 +100,16 @@ pub async fn comment(
     Path(slug): Path<String>,
     Json(Envelope { input }): Json<Envelope<NewComment>>,
 ) -> Created {
-    let comment = Article::at(id_of(slug)?).add_comment(viewer.id.clone(), input.body)?;
-    let comment = views::comments(vec![comment], Some(&viewer)).pop();
+    let id = Article::at(id_of(slug)?).add_comment(&viewer.id, input.body)?;
+    let query = Comment::query().ids([id]);
+    let comment = views::comments(query, Paging::default(), Some(&viewer))?.pop();
     Ok((StatusCode::CREATED, Json(json!({ "comment": comment }))))
 }
 
 pub async fn remove_comment(
     viewer: Viewer,
-    Path((slug, comment)): Path<(String, u64)>,
+    Path((slug, number)): Path<(String, u64)>,
 ) -> Result<StatusCode> {
-    Article::at(id_of(slug)?).delete_comment(&viewer.id, comment)?;
+    Comment::at(comment::id_of(&id_of(slug)?, number)).delete(&viewer.id)?;
     Ok(StatusCode::NO_CONTENT)
 }

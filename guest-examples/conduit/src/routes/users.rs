@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode};
-use oprc::{CallError, Class, Row};
+use oprc::{Class, Row};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
@@ -41,9 +41,8 @@ fn save(id: &str, Input { changes, password }: Input) -> Result<Option<String>> 
     let hash = password.as_deref().map(session::hash_password);
     let version = match Account::try_at(id).save(changes, hash.transpose()?) {
         Ok(saved) => saved?,
-        // The detail of a violation names the index.
-        Err(ref error @ CallError::Problem { ref detail, .. }) if error.is_unique_violation() => {
-            let is_email = detail.contains("by-email");
+        Err(error) if error.is_unique_violation() => {
+            let is_email = error.violated_index() == Some("by-email");
             let field = if is_email { "email" } else { "username" };
             return Err(Error::Taken(field.into()));
         }

@@ -121,9 +121,20 @@ pub(super) const UNIQUE_VIOLATION: &str = "unique-violation";
 
 impl CallError {
     /// Returns whether a unique index has refused the method's writes, because another object has
-    /// the value. The detail of the problem names the index.
+    /// the value.
     pub fn is_unique_violation(&self) -> bool {
         matches!(self, Self::Problem { code, .. } if code == UNIQUE_VIOLATION)
+    }
+
+    /// Returns the name of the unique index that has refused the method's writes.
+    pub fn violated_index(&self) -> Option<&str> {
+        match self {
+            Self::Problem { detail, .. } if self.is_unique_violation() => {
+                let (_, name) = detail.rsplit_once("the unique index ")?;
+                name.split(' ').next()
+            }
+            _ => None,
+        }
     }
 
     /// Ends the caller, like an exception that it does not catch.

@@ -46,3 +46,4 @@ pub use crate::operations::fields::{FieldDocument, FieldListing};
 pub use crate::operations::listing::ObjectSummary;
 pub use crate::operations::object_json::{FieldValue, ObjectDocument};
 pub use crate::operations::query::ObjectCount;
+pub use crate::operations::walk::{WalkRequest, WalkStep};

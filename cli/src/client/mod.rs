@@ -13,6 +13,7 @@ mod server_health;
 mod server_wait;
 mod sse;
 mod upload;
+mod walk;
 
 pub(crate) use class_suggestion::{class_names, with_suggestion};
 pub(crate) use flags::{ClientArgs, DEFAULT_SERVER};
@@ -21,3 +22,4 @@ pub(crate) use remote::{Remote, RemoteGroup};
 pub(crate) use request::{JSON, OCTETS, Request, follow_events, retried};
 pub(crate) use sse::Event;
 pub(crate) use upload::Upload;
+pub(crate) use walk::{Walk, WalkItem, is_passing};

@@ -120,6 +120,10 @@ pub const FILTER_OBJECTS_MAX: u64 = 32_000;
 pub const QUERY_OFFSET_MAX: u64 = 1_000_000;
 /// Fields whose referenced objects a query includes; more is `invalid`.
 pub const QUERY_INCLUDES_MAX: usize = 8;
+/// Objects that one request of a walk examines.
+pub const WALK_STEP_OBJECTS_MAX: usize = 10_000;
+/// Size of a request of a walk, whose cursor has the partial result; more is `payload-too-large`.
+pub const WALK_REQUEST_BYTES_MAX: usize = 8 * MIB;
 /// Fields that a query groups by; more is `invalid`.
 pub const GROUP_FIELDS_MAX: usize = 4;
 /// Sums, averages, minima and maxima of a query; more is `invalid`.

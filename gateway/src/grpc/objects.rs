@@ -303,8 +303,14 @@ async fn run_query(request: Request<pb::QueryRequest>) -> Result<pb::QueryRespon
     let (_, extensions, message) = request.into_parts();
     let (context, class) = authorize(&extensions, Action::Read, &message.class_name)?;
     let consistency = consistency(message.consistency)?;
-    let (json, stale_ms) =
-        json_query::run(context, &class, message.json.as_bytes(), consistency).await?;
+    let (json, stale_ms) = json_query::run(
+        context,
+        &class,
+        message.json.as_bytes(),
+        Vec::new(),
+        consistency,
+    )
+    .await?;
     Ok(pb::QueryResponse { json, stale_ms })
 }
 

@@ -7,7 +7,7 @@ use oprc_types::access::Action;
 use oprc_types::id::ClassName;
 use oprc_types::indexes::{Include, QueryRequest, QueryResult};
 use oprc_types::version::Feature;
-use oprc_types::wire::Consistency;
+use oprc_types::wire::{Condition, Consistency};
 
 use super::query::{ClassHosts, as_fault_of_client, other_result, plan};
 use crate::auth::Permission;
@@ -16,8 +16,9 @@ use crate::error::Result;
 use crate::http::ListingKind;
 use crate::http::page_token::position_in;
 
-/// Returns the JSON text of the result, and the maximum age of the data in milliseconds. A client
-/// may scan without asking for it. With `"scan": false`, its query fails as a guest's query does.
+/// Runs a request with further `conditions`. Returns the JSON text of the result, and the maximum
+/// age of the data in milliseconds. A client may scan without asking for it. With `"scan": false`,
+/// its query fails as a guest's query does.
 ///
 /// # Errors
 /// `invalid` for a malformed request, and for a query beyond its limits; `denied` for an included
@@ -27,9 +28,11 @@ pub(crate) async fn run(
     context: &Context,
     class: &ClassName,
     json: &[u8],
+    conditions: Vec<Condition>,
     consistency: Option<Consistency>,
 ) -> Result<(String, Option<u64>)> {
     let mut request = QueryRequest::from_client_json(json)?;
+    request.query.conditions.extend(conditions);
     // A cursor of `GET .../objects` has a prefix, with which no position in an index begins.
     if let Some(position) = position_in(ListingKind::Query, &request.query.after) {
         request.query.after = request.query.after.slice_ref(position);
@@ -87,7 +90,7 @@ impl ClientQuery<'_> {
             Found::Count(total, stale_ms) => {
                 return Ok((QueryResult::Count(total.count).to_json()?, stale_ms));
             }
-            Found::Groups(json, stale_ms) => return Ok((json, stale_ms)),
+            Found::Groups(groups, stale_ms) => return Ok((groups.to_json(), stale_ms)),
         };
 
         let mut included = Vec::with_capacity(self.includes.len());

@@ -14,3 +14,4 @@ pub(crate) mod listing;
 pub(crate) mod object_json;
 pub(crate) mod objects;
 pub(crate) mod query;
+pub(crate) mod walk;

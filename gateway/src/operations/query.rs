@@ -68,7 +68,7 @@ pub(super) async fn plan(
 /// # Errors
 /// `invalid` for a malformed query or a scan beyond its limits, `unavailable` while the index is
 /// being built.
-async fn run(
+pub(super) async fn run(
     context: &Context,
     class: &ClassName,
     request: QueryRequest,

@@ -11,7 +11,7 @@ use axum::Router;
 use axum::routing::{any, get};
 use oprc_types::access::Action;
 use oprc_types::indexes::QueryRequest;
-use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, WALK_REQUEST_BYTES_MAX};
 use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
@@ -110,6 +110,8 @@ fn objects(table: Table) -> Table {
         .route("count objects", READ, routes!(query::count))
         .route("query objects", READ, routes!(query::run))
         .with_body(Some(QueryRequest::JSON_BYTES_MAX))
+        .route("walk objects", READ, routes!(query::walk))
+        .with_body(Some(WALK_REQUEST_BYTES_MAX))
         .route("read object", READ, routes!(whole::read))
         .route("replace object", WRITE, routes!(whole::replace))
         .route("change object", WRITE, routes!(whole::change))

@@ -156,7 +156,7 @@ impl Source<'_> {
                 let mut page = match outcome.found {
                     Found::Objects(page) => page,
                     Found::Count(total, _) => return Ok(Answer::Count(total.count)),
-                    Found::Groups(json, _) => return Ok(Answer::Groups(json.into())),
+                    Found::Groups(groups, _) => return Ok(Answer::Groups(groups.to_json().into())),
                 };
                 for found in &mut page.items {
                     add_expiry(found.expires_in_ms.take());

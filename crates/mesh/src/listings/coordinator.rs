@@ -29,8 +29,8 @@ pub enum Found {
     Objects(ItemPage<QueryMatch>),
     /// The number of objects, and the maximum age of the data in milliseconds.
     Count(Total, Option<u64>),
-    /// The JSON of the result of an aggregate, and the maximum age of the data.
-    Groups(String, Option<u64>),
+    /// The result of an aggregate, and the maximum age of the data.
+    Groups(Box<Groups>, Option<u64>),
 }
 
 /// What a run of a query has found.
@@ -166,25 +166,31 @@ struct Findings {
 impl<H: QueryHosts> Run<'_, H> {
     async fn result(&self) -> Result<Found, H::Error> {
         let PlannedQuery { plan, output, .. } = self.query;
-        let count = |most, groups| {
-            let send = |partition, query| self.count_in(partition, query);
-            count_matches(plan, self.query.sets.clone(), most, groups, send)
-        };
         let mut page = match output {
             QueryOutput::Page(limit) => self.page(plan, &plan.after, *limit).await?,
             QueryOutput::Objects(limit) => self.objects(*limit).await?,
             QueryOutput::Count(most) => {
-                let counted = count(*most, None).await?;
-                return Ok(Found::Count(counted.total, counted.stale_ms));
+                let (total, stale_ms) = self.count(*most, None).await?;
+                return Ok(Found::Count(total, stale_ms));
             }
             QueryOutput::Aggregate(wanted) => {
-                let counted = count(u64::MAX, Some(Groups::new(wanted.aggregates()))).await?;
-                let json = counted.groups.map(|it| it.to_json(wanted, &plan.compared));
-                return Ok(Found::Groups(json.unwrap_or_default(), counted.stale_ms));
+                let mut groups = Box::new(Groups::new(wanted, &plan.compared));
+                let (_, stale_ms) = self.count(u64::MAX, Some(&mut groups)).await?;
+                return Ok(Found::Groups(groups, stale_ms));
             }
         };
         plan.end_page(&mut page.items);
         Ok(Found::Objects(page))
+    }
+
+    async fn count(
+        &self,
+        most: u64,
+        groups: Option<&mut Groups>,
+    ) -> Result<(Total, Option<u64>), H::Error> {
+        let PlannedQuery { plan, sets, .. } = self.query;
+        let send = |partition, query| self.count_in(partition, query);
+        count_matches(plan, sets.clone(), most, groups, send).await
     }
 
     /// Skips the offset, and reads pages until there are `limit` objects, or all.

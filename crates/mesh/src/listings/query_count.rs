@@ -21,16 +21,8 @@ pub struct Total {
     pub more: bool,
 }
 
-/// What all steps of a count have found.
-pub(super) struct Counted {
-    pub(super) total: Total,
-    pub(super) groups: Option<Groups>,
-    /// The maximum age of the data in milliseconds.
-    pub(super) stale_ms: Option<u64>,
-}
-
 /// Counts up to `most` objects that a planned query finds in its [`super::partition_sets`], and
-/// adds their aggregates to `groups`.
+/// adds their aggregates to `groups`. Returns the maximum age of the data in milliseconds, too.
 ///
 /// `send` is that of [`read_partitions`]. It must fail for an answer that is not
 /// [`QueryCount::is_built`].
@@ -41,9 +33,9 @@ pub(super) async fn count_matches<E, F>(
     plan: &QueryObjects,
     sets: Vec<Vec<PartitionId>>,
     most: u64,
-    mut groups: Option<Groups>,
+    mut groups: Option<&mut Groups>,
     send: impl Fn(PartitionId, QueryObjects) -> F + Copy,
-) -> Result<Counted, E>
+) -> Result<(Total, Option<u64>), E>
 where
     E: From<Problem>,
     F: Future<Output = Result<QueryCount, E>>,
@@ -75,11 +67,7 @@ where
             }
         }
     }
-    Ok(Counted {
-        total: progress.result(),
-        groups,
-        stale_ms: staleness.stale_ms(),
-    })
+    Ok((progress.result(), staleness.stale_ms()))
 }
 
 /// A count over all partitions. It does no I/O.

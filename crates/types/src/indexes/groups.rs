@@ -10,11 +10,13 @@ use bigdecimal::{BigDecimal, RoundingMode};
 use super::aggregation::{Aggregation, Column};
 use crate::catalog::Collation;
 use crate::error::{Code, Problem};
-use crate::limits::{QUERY_BYTES_MAX, QUERY_ITEMS_MAX};
+use crate::limits::{INDEX_VALUE_BYTES_MAX, QUERY_BYTES_MAX, QUERY_ITEMS_MAX};
 use crate::wire::{Aggregates, ComparedField, GroupTotals, PartialSum, SortedValue};
 
 /// Significant digits of an average, as in the decimal128 of IEEE 754.
 const AVERAGE_DIGITS: NonZeroU64 = NonZeroU64::new(34).unwrap();
+/// More than the digits of any sum of the numbers that hosts add.
+const SUM_DIGITS_MAX: usize = 3 * INDEX_VALUE_BYTES_MAX;
 
 /// The exact sum of some numbers.
 #[derive(Debug, Clone, Default)]
@@ -39,9 +41,15 @@ impl Sum {
     }
 
     fn join(&mut self, partial: &PartialSum) -> Result<(), Problem> {
-        let total = partial.total.parse::<BigDecimal>();
-        self.total += total.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-        self.values += partial.values;
+        // The cursor of a walk has partial sums, so a client can send any text here.
+        let total = Some(&partial.total).filter(|text| text.len() <= SUM_DIGITS_MAX);
+        let total = total.and_then(|text| text.parse::<BigDecimal>().ok());
+        let is_bounded = |total: &BigDecimal| {
+            total.fractional_digit_count().unsigned_abs() <= SUM_DIGITS_MAX as u64
+        };
+        let malformed = || Problem::new(Code::Invalid, "a partial sum is malformed");
+        self.total += total.filter(is_bounded).ok_or_else(malformed)?;
+        self.values = self.values.saturating_add(partial.values);
         Ok(())
     }
 
@@ -59,7 +67,10 @@ impl Sum {
 
 /// The groups of a query, as far as hosts have reported them.
 pub struct Groups {
+    wanted: Aggregation,
     aggregates: Aggregates,
+    /// The paths of the fields that store decimals as strings.
+    decimals: Vec<String>,
     /// By the joined bytes of their keys, which sort like the keys.
     groups: BTreeMap<Vec<u8>, Group>,
     bytes: usize,
@@ -81,13 +92,17 @@ enum SortKey<'g> {
 }
 
 impl Groups {
-    /// The groups of no objects.
-    pub fn new(aggregates: Aggregates) -> Self {
+    /// The groups of no objects. `compared` has the rules of the fields.
+    pub fn new(wanted: &Aggregation, compared: &[ComparedField]) -> Self {
+        let aggregates = wanted.aggregates();
+        let decimals = (compared.iter()).filter(|it| it.rule.collation() == Collation::Decimal);
         let whole = aggregates.group_by.is_empty();
         let whole = whole.then(|| (Vec::new(), Group::new(&aggregates, Vec::new())));
         Self {
             groups: whole.into_iter().collect(),
+            wanted: wanted.clone(),
             aggregates,
+            decimals: decimals.map(|field| field.path.clone()).collect(),
             bytes: 0,
         }
     }
@@ -108,7 +123,7 @@ impl Groups {
             }
         };
 
-        group.count += totals.count;
+        group.count = group.count.saturating_add(totals.count);
         for (sum, partial) in group.sums.iter_mut().zip(&totals.sums) {
             let digits = sum.digits();
             sum.join(partial)?;
@@ -140,9 +155,20 @@ impl Groups {
             .hint("aggregate fewer objects at once, or group by a field with fewer values")
     }
 
-    /// Returns `{"groups": [...]}`, in the order and up to the limit of the request. `compared` has
-    /// the rules of the fields.
-    pub fn to_json(&self, wanted: &Aggregation, compared: &[ComparedField]) -> String {
+    /// All groups, in the form that [`Self::add`] takes.
+    pub fn into_totals(self) -> impl Iterator<Item = GroupTotals> {
+        self.groups.into_values().map(|group| GroupTotals {
+            key: group.key,
+            count: group.count,
+            sums: group.sums.iter().map(Sum::to_partial).collect(),
+            minima: group.minima,
+            maxima: group.maxima,
+        })
+    }
+
+    /// Returns `{"groups": [...]}`, in the order and up to the limit of the request.
+    pub fn to_json(&self) -> String {
+        let wanted = &self.wanted;
         let mut groups: Vec<&Group> = self.groups.values().collect();
         // The sort is stable, so the first column decides last.
         let order = wanted.order.iter().rev();
@@ -155,10 +181,7 @@ impl Groups {
         }
         groups.truncate(wanted.limit.unwrap_or(usize::MAX));
 
-        let is_decimal = |path: &str| {
-            let mut fields = compared.iter();
-            fields.any(|it| it.path == path && it.rule.collation() == Collation::Decimal)
-        };
+        let is_decimal = |path: &str| self.decimals.iter().any(|it| it == path);
         let group_json = |group: &Group| {
             let paths = self.aggregates.group_by.iter().enumerate();
             let key = paths.map(|(at, path)| (path.as_str(), group.json(Column::Key(at), false)));
@@ -266,7 +289,7 @@ mod tests {
     fn partial_sums_are_joined_exactly_and_sorted() {
         let json = r#"{"group_by": ["k"], "sum": ["n"], "avg": ["n"], "order": ["-count()"]}"#;
         let wanted: Aggregation = serde_json::from_str(json).unwrap();
-        let mut groups = Groups::new(wanted.aggregates());
+        let mut groups = Groups::new(&wanted, &[]);
         for (key, count, total) in [("a", 1, "1e30"), ("b", 1, "0.10"), ("b", 2, "0.9")] {
             groups.add(totals(key, count, total)).unwrap();
         }
@@ -275,7 +298,7 @@ mod tests {
         let expected = format!(
             r#"{{"groups":[{{"key":{{"k":"b"}},"count":3,"sum":{{"n":1}},"avg":{{"n":{third}}}}},{{"key":{{"k":"a"}},"count":1,"sum":{{"n":{large}}},"avg":{{"n":{large}}}}}]}}"#
         );
-        assert_eq!(groups.to_json(&wanted, &[]), expected);
+        assert_eq!(groups.to_json(), expected);
     }
 
     #[test]
@@ -298,11 +321,20 @@ mod tests {
     }
 
     #[test]
+    fn sum_with_a_huge_exponent_is_refused() {
+        let partial = PartialSum {
+            total: "1e999999999".into(),
+            values: 1,
+        };
+        assert!(Sum::default().join(&partial).is_err());
+    }
+
+    #[test]
     fn no_objects_form_one_group() {
         let json = r#"{"sum": ["n"], "avg": ["n"], "min": ["n"]}"#;
         let wanted: Aggregation = serde_json::from_str(json).unwrap();
         assert_eq!(
-            Groups::new(wanted.aggregates()).to_json(&wanted, &[]),
+            Groups::new(&wanted, &[]).to_json(),
             r#"{"groups":[{"key":{},"count":0,"sum":{"n":0},"avg":{"n":null},"min":{"n":null}}]}"#
         );
     }

@@ -18,6 +18,7 @@ use crate::http::{
 use crate::operations::json_query;
 use crate::operations::listing::{ObjectSummary, fetch_page};
 use crate::operations::query::{ObjectCount, count_objects, find, next_cursor, position};
+use crate::operations::walk::{WalkRequest, WalkStep, walk_step};
 
 /// The conditions of a query.
 #[derive(Deserialize, IntoParams)]
@@ -42,6 +43,13 @@ pub(crate) struct ListParams {
     field: Vec<String>,
     /// Only objects whose ids begin with this text.
     prefix: Option<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct WalkParams {
+    /// A walk without a cursor begins after the object with this id.
+    after_id: Option<String>,
 }
 
 /// List or find objects
@@ -117,16 +125,38 @@ pub(crate) async fn count(
 /// The request and the result are those of `objects.run-query` in a component. A class with many
 /// objects needs an index for the query.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/query", operation_id = "queryObjects",
-    params(ConsistencyParam), request_body = QueryRequest,
+    params(WhereParam, ConsistencyParam), request_body = QueryRequest,
     responses((status = 200, description = "The result.", body = QueryResult, headers(("Oprc-Stale-Ms")))))]
 pub(crate) async fn run(
     context: Context,
     Path(class): Path<ClassName>,
+    Query(WhereParam { conditions }): Query<WhereParam>,
     Query(consistency): Query<ConsistencyParam>,
     JsonText(request): JsonText,
 ) -> Result<Response> {
-    let (result, stale_ms) = json_query::run(&context, &class, &request, consistency.get()).await?;
+    let conditions = parse_conditions(&conditions)?;
+    let run = json_query::run(&context, &class, &request, conditions, consistency.get());
+    let (result, stale_ms) = run.await?;
     Ok(with_staleness(bytes(JSON, result), stale_ms))
+}
+
+/// Walk all objects
+///
+/// Runs one step of a query that needs no index. A step examines up to 10,000 objects in the order
+/// of their ids. Repeat the request with `next` as its `cursor`, until `next` is null.
+#[utoipa::path(post, path = "/api/v1/classes/{class}/walk", operation_id = "walkObjects",
+    params(WhereParam, WalkParams), request_body = WalkRequest,
+    responses((status = 200, description = "A step.", body = WalkStep)))]
+pub(crate) async fn walk(
+    context: Context,
+    Path(class): Path<ClassName>,
+    Query(WhereParam { conditions }): Query<WhereParam>,
+    Query(WalkParams { after_id }): Query<WalkParams>,
+    Json(request): Json<WalkRequest>,
+) -> Result<Json<WalkStep>> {
+    let conditions = parse_conditions(&conditions)?;
+    let step = walk_step(&context, &class, request, conditions, after_id);
+    Box::pin(step).await.map(Json)
 }
 
 /// Reads the conditions of a URL.

@@ -362,7 +362,7 @@ def _build(component: Path, names: list[str], tables: list[dict[str, Any]], fold
 
 def main() -> None:
     """Builds the project in the current directory."""
-    tables = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8"))["class"]
+    tables = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8-sig"))["class"]
     tables = tables if isinstance(tables, list) else [tables]
     # A class with only external functions has no component.
     inherited = tables[0].get("component", "none")

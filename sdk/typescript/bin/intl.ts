@@ -1,11 +1,12 @@
 // Selects the parts of `Intl` and the locales for a bundle. They come from FormatJS, and all of
 // them would not fit into a component.
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import type { Service } from "../src/intl/formats.js";
 import { dateData } from "./date_locales.js";
 import { sdkModule } from "./platform.js";
+import { readText } from "./project.js";
 
 /**
  * The constructors with data for each locale, in the order in which they load, and the code that
@@ -53,7 +54,7 @@ function dataModule(service: Service, tag: string): string | undefined {
 
 function localesOf(ownCode: string): string[] {
   const listed: string[] = existsSync("package.json")
-    ? (JSON.parse(readFileSync("package.json", "utf8")).oprc?.locales ?? [])
+    ? (JSON.parse(readText("package.json")).oprc?.locales ?? [])
     : [];
   const written = LOCALES.flatMap((pattern) =>
     [...ownCode.matchAll(pattern)].map(([, tag]) => tag),

@@ -31,6 +31,16 @@ export const SDK_WIT = fileURLToPath(new URL("../../wit", import.meta.url));
 /** Holds the derived WIT, the declaration that the test kit reads, and caches. */
 export const BUILD_FOLDER = "target/oprc-sdk";
 
+/** Reads a file of the user, without its byte order mark. Throws if it is not UTF-8. */
+export function readText(path: string): string {
+  const bytes = readFileSync(path);
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+  } catch (cause) {
+    throw new Error(`${path} is not valid UTF-8; save the file as UTF-8`, { cause });
+  }
+}
+
 /** False for a class with only external functions. If no class names one, the command does. */
 function hasComponent({ component }: ManifestClass, _: number, all: ManifestClass[]): boolean {
   const path = component ?? all[0].component;
@@ -42,7 +52,7 @@ function hasComponent({ component }: ManifestClass, _: number, all: ManifestClas
 /** Reads oprc.toml for the build of `component`, by default its first one. */
 export function readManifest(component?: string): Manifest {
   const classes = [
-    existsSync("oprc.toml") ? (parse(readFileSync("oprc.toml", "utf8")).class ?? []) : [],
+    existsSync("oprc.toml") ? (parse(readText("oprc.toml")).class ?? []) : [],
   ].flat() as ManifestClass[];
   const built = classes.filter(hasComponent);
   const first = built[0]?.component ?? component;

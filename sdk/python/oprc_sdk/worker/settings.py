@@ -48,7 +48,7 @@ def read_settings(variables: Mapping[str, str]) -> Settings:
 def _secret(variables: Mapping[str, str], name: str) -> str:
     path = variables.get(f"{name}_FILE")
     try:
-        text = Path(path).read_text(encoding="utf-8") if path else variables.get(name, "")
+        text = Path(path).read_text(encoding="utf-8-sig") if path else variables.get(name, "")
     except (OSError, UnicodeError) as error:
         raise SettingsError(f"cannot read {name}_FILE: {error}") from None
     return text.strip()

@@ -2,9 +2,9 @@
 //! use the new content, and open ones continue. Invalid files are logged, and the previous content
 //! stays in use.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 use axum_server::tls_rustls::RustlsConfig;
 use oprc_telemetry::metrics::Counter;
@@ -51,7 +51,7 @@ pub enum TlsError {
     Read {
         /// Path of the file.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The error of the operating system, or the place of invalid text.
         source: io::Error,
     },
     /// A file does not contain the expected PEM section.
@@ -135,10 +135,12 @@ impl Tls {
 impl TlsContent {
     fn read(files: &TlsFiles) -> Result<Self, TlsError> {
         let read = |path: &Path| {
-            fs::read(path).map_err(|source| TlsError::Read {
-                path: path.to_owned(),
-                source,
-            })
+            oprc_text::read(path)
+                .map(String::into_bytes)
+                .map_err(|source| TlsError::Read {
+                    path: path.to_owned(),
+                    source,
+                })
         };
         Ok(Self {
             certificate: read(&files.certificate)?,
@@ -203,6 +205,8 @@ fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'sta
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::fs;
+
     use super::*;
 
     struct Folder(tempfile::TempDir);
@@ -223,6 +227,17 @@ mod tests {
                 client_ca: None,
             }
         }
+    }
+
+    #[test]
+    fn files_can_have_a_byte_order_mark_and_crlf() {
+        let folder = Folder(tempfile::tempdir().unwrap());
+        let files = folder.write_certificate();
+        for path in [&files.certificate, &files.key] {
+            let lines = fs::read_to_string(path).unwrap().replace('\n', "\r\n");
+            fs::write(path, format!("\u{feff}{lines}")).unwrap();
+        }
+        assert!(Tls::load(files).is_ok());
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::source_files::{is_in_workspace, with_extension};
 const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-types", &[]),
     ("oprc-system", &[]),
+    ("oprc-text", &[]),
     ("oprc-tls", &[]),
     ("oprc-primitives", &[]),
     ("oprc-test-runner", &[]),
@@ -51,13 +52,20 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "oprc-gateway",
-        &["oprc-types", "oprc-tls", "oprc-telemetry", "oprc-mesh"],
+        &[
+            "oprc-types",
+            "oprc-text",
+            "oprc-tls",
+            "oprc-telemetry",
+            "oprc-mesh",
+        ],
     ),
     (
         "oprc",
         &[
             "oprc-system",
             "oprc-types",
+            "oprc-text",
             "oprc-tls",
             "oprc-telemetry",
             "oprc-mesh",
@@ -97,6 +105,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rmcp", &["oprc-gateway"]),
     ("clap", &["oprc", "oprc-bench", "oprc-simulator"]),
     ("object_store", &["oprc"]),
+    ("encoding_rs", &["oprc-text"]),
 ];
 
 /// Packages that the gateway must not link.

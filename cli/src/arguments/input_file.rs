@@ -5,12 +5,24 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use bytes::Bytes;
+use oprc_text::TextReader;
 use oprc_types::error::{Code, Problem};
 
 use super::address::Source;
 use crate::failure::{Failure, Result, cannot_read};
 
-/// Reads all bytes of a source.
+/// Reads all text of a source.
+pub(crate) fn text(source: Source) -> Result<String> {
+    match source {
+        Source::Text(text) => Ok(text),
+        Source::File(path) => oprc_text::read(&path).map_err(cannot_read(path.display())),
+        Source::Stdin => {
+            io::read_to_string(TextReader::new(io::stdin())).map_err(cannot_read("standard input"))
+        }
+    }
+}
+
+/// Reads all bytes of a source that need not be text.
 pub(crate) fn read(source: Source) -> Result<Bytes> {
     match source {
         Source::Text(text) => Ok(text.into()),
@@ -40,6 +52,11 @@ pub(crate) fn bounded_file(path: &Path, bytes_max: usize) -> Result<Bytes> {
         return Err(Failure::Problem(Box::new(problem.into())));
     }
     Ok(bytes.into())
+}
+
+/// Reads the text of a [bounded file](bounded_file).
+pub(crate) fn bounded_text(path: &Path, bytes_max: usize) -> Result<String> {
+    oprc_text::decode(&bounded_file(path, bytes_max)?).map_err(cannot_read(path.display()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! The certificates and tokens that the flags name.
 
-use std::fs;
 use std::path::Path;
 
 use oprc_gateway::MADE_UP_USER_PREFIX;
@@ -21,7 +20,10 @@ pub(super) fn with_certificates(
         // any.
         return Ok(builder.tls_certs_only([]));
     }
-    let read = |file: &Path| fs::read(file).map_err(cannot_read(file.display()));
+    let read = |file: &Path| {
+        let text = oprc_text::read(file).map_err(cannot_read(file.display()));
+        text.map(String::into_bytes)
+    };
     let invalid =
         |file: &Path| Failure::Usage(format!("{} has no valid certificate", file.display()));
     if let Some(file) = &args.ca {
@@ -52,7 +54,7 @@ pub(super) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>> {
                 let detail = "OPRC_KEY_FILE or --key-file has a token instead of a file name; pass a token as OPRC_KEY";
                 return Err(Failure::Usage(detail.into()));
             }
-            let text = fs::read_to_string(file);
+            let text = oprc_text::read(file);
             (text.map_err(cannot_read(&name))?, name)
         }
         (None, Some(secret)) => (secret.reveal().to_owned(), "OPRC_KEY or --key".to_owned()),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::{env, fs, io};
+use std::{env, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -46,13 +46,13 @@ pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<RegistryAuth, Down
     let Some(file) = docker_config_file() else {
         return Ok(RegistryAuth::Anonymous);
     };
-    let text = match fs::read(&file) {
+    let text = match oprc_text::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Ok(RegistryAuth::Anonymous);
         }
         result => result,
     };
-    let login = text.and_then(|text| find_in_docker_config(&text, host));
+    let login = text.and_then(|text| find_in_docker_config(text.as_bytes(), host));
     login.map_err(|source| DownloadError::DockerConfig {
         file: file.display().to_string(),
         source,

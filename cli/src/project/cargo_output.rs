@@ -54,7 +54,7 @@ pub(crate) fn lacks_overflow_checks(path: &Path, content: &[u8]) -> bool {
 
     let in_profile = || {
         let workspace = path.ancestors().nth(4)?;
-        let text = fs::read_to_string(workspace.join("Cargo.toml")).ok()?;
+        let text = oprc_text::read(workspace.join("Cargo.toml")).ok()?;
         let manifest: toml::Table = text.parse().ok()?;
         let profile = manifest.get("profile")?.get(profile)?;
         profile.get("overflow-checks")?.as_bool()

@@ -167,7 +167,7 @@ impl<'a> SdkCopies<'a> {
         if !self.uses(PackageManager::Pip) {
             return None;
         }
-        let text = fs::read_to_string(self.project.join(REQUIREMENTS)).ok()?;
+        let text = oprc_text::read(self.project.join(REQUIREMENTS)).ok()?;
         let pinned = pinned_compiler(&text)?;
         let wanted = pinned_compiler(PYTHON.text(REQUIREMENTS)?)?;
         (pinned != wanted).then(|| text.replace(pinned, wanted))

@@ -135,7 +135,8 @@ struct IgnoredPaths {
 
 impl IgnoredPaths {
     fn read(dir: &Path) -> Self {
-        let gitignore = fs::read_to_string(dir.join(".gitignore")).unwrap_or_default();
+        // Git accepts any bytes, so a file that is not valid text must not stop a build.
+        let gitignore = oprc_text::read(dir.join(".gitignore")).unwrap_or_default();
         let mut names = HashSet::from(OUTPUT_DIRS.map(str::to_owned));
         let mut paths = HashSet::new();
         for entry in gitignore
@@ -210,7 +211,7 @@ mod tests {
         ]);
         fs::write(
             dir.path().join(".gitignore"),
-            "# output\n/types\nout/\ngen/api\n*.ts\n\n",
+            "\u{feff}/types\r\n# output\nout/\ngen/api\n*.ts\n\n",
         )
         .unwrap();
         let files = SourceFiles::read(dir.path()).unwrap();

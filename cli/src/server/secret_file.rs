@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use oprc_text::TextReader;
 use rustix::process::geteuid;
 
 use crate::failure::{Failure, Result, cannot_read};
@@ -30,7 +31,7 @@ pub(super) fn read(file: &Path) -> Result<String> {
         )));
     }
     let mut text = String::new();
-    opened
+    TextReader::new(opened)
         .take(BYTES_MAX)
         .read_to_string(&mut text)
         .map_err(&failed)?;

@@ -15,7 +15,6 @@
 //! The table `[tuning]` has the settings without flags: see [`Tuning`].
 
 use std::ffi::OsString;
-use std::fs;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgGroup, Command};
@@ -34,7 +33,7 @@ pub(crate) fn with_settings_file(command: Command, args: &[OsString]) -> Result<
         return Ok((command, Table::new()));
     };
     let name = format!("the settings file {}", path.display());
-    let text = fs::read_to_string(&path)
+    let text = oprc_text::read(&path)
         .map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?;
     let invalid = |error| Failure::Usage(format!("{name} is not valid: {error}"));
     let mut table: Table = text.parse().map_err(invalid)?;

@@ -14,6 +14,7 @@ mod session;
 mod shell_completion;
 mod terminal_escaping;
 pub(crate) mod test_server;
+mod text_files;
 mod upgrade;
 mod variables;
 mod worker_status;

@@ -1,10 +1,11 @@
 //! `oprc class config` and `oprc class secret`: change and list what the code of a class reads as
 //! its configuration.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, BufRead as _, IsTerminal as _};
 
 use clap::{Args, ValueEnum};
 use oprc_gateway::documents::{Listing, SecretDocument, ValueDocument};
+use oprc_text::TextReader;
 use oprc_types::id::{ClassName, ConfigName};
 use reqwest::Method;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
@@ -117,7 +118,7 @@ fn assignments(texts: Vec<String>) -> Result<Map<String, Value>> {
         let (name, value) = text
             .split_once('=')
             .ok_or_else(|| Failure::Usage(format!("{text:?} is not NAME=VALUE")))?;
-        let value = utf8(input_file::read(Source::parse(value))?.into(), name)?;
+        let value = input_file::text(Source::parse(value))?;
         if values.insert(name.to_owned(), value.into()).is_some() {
             return Err(Failure::Usage(format!("{name} is set twice")));
         }
@@ -125,13 +126,8 @@ fn assignments(texts: Vec<String>) -> Result<Map<String, Value>> {
     Ok(values)
 }
 
-fn utf8(bytes: Vec<u8>, name: &str) -> Result<String> {
-    String::from_utf8(bytes)
-        .map_err(|_| Failure::Usage(format!("the value of {name} is not UTF-8")))
-}
-
 /// A single line loses the break that `echo` or the Enter key has added. A document, such as a key
-/// in PEM, keeps all its bytes.
+/// in PEM, keeps all its line breaks.
 fn without_entered_break(secret: &str) -> &str {
     match secret.strip_suffix('\n') {
         Some(line) if !line.contains('\n') => line.strip_suffix('\r').unwrap_or(line),
@@ -146,7 +142,7 @@ fn read_secret(name: &ConfigName) -> Result<String> {
         message::print(&format!("enter the value of {name}; it is not shown:"));
         read_hidden_line(&stdin).map_err(cannot_read("standard input"))?
     } else {
-        utf8(input_file::read(Source::Stdin)?.into(), name.as_str())?
+        input_file::text(Source::Stdin)?
     };
     let secret = without_entered_break(&secret);
     if secret.is_empty() {
@@ -164,7 +160,7 @@ fn read_hidden_line(stdin: &io::Stdin) -> io::Result<String> {
     hidden.local_modes.remove(LocalModes::ECHO);
     tcsetattr(stdin, OptionalActions::Flush, &hidden)?;
     let mut line = String::new();
-    let read = stdin.read_line(&mut line);
+    let read = TextReader::new(stdin.lock()).read_line(&mut line);
     tcsetattr(stdin, OptionalActions::Flush, &shown)?;
     read.map(|_| line)
 }

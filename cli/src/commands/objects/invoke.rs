@@ -55,7 +55,12 @@ pub(crate) async fn run(client: &Client, args: InvokeArgs) -> Result<()> {
     let object = args.address.object.as_ref();
     let kind = object.map_or("functions", |_| "invoke");
     let media_type = if args.raw { OCTETS } else { JSON };
-    let payload = input_file::read(Source::payload(&args.payload.unwrap_or_default()))?;
+    let source = Source::payload(&args.payload.unwrap_or_default());
+    let payload = if args.raw {
+        input_file::read(source)?
+    } else {
+        input_file::text(source)?.into()
+    };
     // With a key, the call can be repeated at the next server if one fails.
     let needs_key = object.is_some() && client.has_several_servers();
     let random_key = needs_key.then(own_key);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::{ArcSwapOption, Guard};
+use oprc_text::TextReader;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -126,7 +127,7 @@ impl IssuerKeys {
     pub(super) fn reload_file(&self, path: &Path) -> Result<bool, IssuerKeysError> {
         let read = || {
             let mut text = Vec::new();
-            File::open(path)?
+            TextReader::new(File::open(path)?)
                 .take(KEY_SET_BYTES_MAX as u64 + 1)
                 .read_to_end(&mut text)?;
             Ok(text)

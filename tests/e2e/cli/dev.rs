@@ -228,10 +228,15 @@ fn running_server_and_prebuilt_component_are_used() {
         let manifest = format!("[class]\nname = \"{class}\"\ncomponent = \"prober.bin\"\n");
         let project = Project::new(server.url(), &manifest);
         let input = project.path("input");
-        fs::write(&input, "generation\n:quit\n").unwrap();
+        fs::write(&input, "\u{feff}generation\r\n:quit\r\n").unwrap();
+        project.write(".env", "KEY=hidden");
         let session = project
             .cli(&["dev", "project", "--any-server"], Some(&input))
             .await;
+        let warning = "warning: .env is not loaded";
+        assert!(session.err.contains(warning), "{session:#?}");
+        let config = server.cli(&["class", "config", "ls", &class]).await.ok();
+        assert!(!config.contains("KEY"), "{config}");
         assert!(!session.err.contains("started a server"), "{session:#?}");
         let generation = format!("\n\"{}\"\n", guests::generation(1));
         assert!(session.ok().ends_with(&generation));
@@ -409,6 +414,56 @@ fn secret_needs_no_key_file_and_lasts_across_sessions() {
         let read = ["invoke", "Caller/a", "configured", r#"["KEY"]"#];
         let values = project.cli(&read, None).await.json();
         assert_eq!(values, serde_json::json!(["hidden", "hidden"]));
+    });
+}
+
+#[test]
+fn env_file_is_followed_and_its_values_are_never_printed() {
+    run(async {
+        let manifest = "[class]\nname = 'Caller'\ncomponent = 'caller.wasm'\nconfig.B = 'default'";
+        let project = Project::new(format!("http://127.0.0.1:{}", free_port()), manifest);
+        project.write("caller.wasm", guests::caller());
+        let first = "\u{feff}export A=hidden$PATH\r\nB='hidden b'\r\nOPRC_KEY=hidden\r\n";
+        project.write(".env", first);
+        let [folder, state] = ["project", "state"].map(|it| project.path(it).display().to_string());
+        let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
+        let env = [("XDG_STATE_HOME", state.as_str())];
+        let mut dev = Process::spawn_with(&env, "dev", &args, &project.path("log"));
+        let configured = async |name: &str| {
+            let read = ["invoke", "Caller/a", "configured", &format!("[{name:?}]")];
+            project.cli(&read, None).await.json()[0].clone()
+        };
+        project.prints("deployed Caller").await;
+        assert_eq!(configured("A").await, "hidden$PATH");
+        assert_eq!(configured("B").await, "hidden b");
+        assert!(configured("OPRC_KEY").await.is_null());
+        project.prints("loaded from .env: A, B\n").await;
+        let listed = project
+            .cli(&["class", "config", "ls", "Caller"], None)
+            .await;
+        assert!(!listed.ok().contains("hidden"));
+
+        project.write(".env", "A=1\nB=hidden words\n");
+        project.prints(".env is not loaded: line 2 is not").await;
+        assert_eq!(configured("A").await, "hidden$PATH");
+        project.write(".env", "A=hidden-2\n");
+        project.prints("removed: B\n").await;
+        assert_eq!(configured("A").await, "hidden-2");
+        assert_eq!(configured("B").await, "default");
+
+        // The next session removes the values of a deleted file, and no other secret.
+        let input = project.path("input");
+        fs::write(&input, "own").unwrap();
+        let set = ["class", "secret", "set", "Caller", "C"];
+        project.cli(&set, Some(&input)).await.ok();
+        dev.terminate();
+        dev.ended(STOP_PATIENCE).await;
+        fs::remove_file(project.path("project/.env")).unwrap();
+        let _dev = Process::spawn_with(&env, "dev", &args, &project.path("log"));
+        project.prints("removed: A\n").await;
+        assert!(configured("A").await.is_null());
+        assert_eq!(configured("C").await, "own");
+        assert!(!project.log().contains("hidden"));
     });
 }
 

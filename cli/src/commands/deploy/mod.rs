@@ -15,7 +15,7 @@ use clap::Args;
 use oprc_gateway::documents::{DeployResult, ProjectPlan};
 use oprc_host::without_assets;
 use oprc_types::catalog::{CANARY_PERCENT_MAX, EMPTY_COMPONENT};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, DEPLOY_MS_MAX, MANIFEST_BYTES_MAX};
 use oprc_types::manifest::Manifest;
@@ -349,11 +349,13 @@ pub(crate) enum Purpose {
     Tests,
 }
 
-/// Deploys the classes of the project in `dir`, and returns their names.
+/// Deploys the classes of the project in `dir`, and returns their names. `configure` runs between
+/// the deployment and its report, so that the classes are ready for calls when the user reads it.
 pub(crate) async fn deploy_project(
     client: &Client,
     dir: &Path,
     purpose: Purpose,
+    configure: impl AsyncFnOnce(&[ClassName]),
 ) -> Result<Vec<ClassName>> {
     let mut args = DeployArgs {
         manifest: Some(dir.join(DEFAULT_MANIFEST)),
@@ -374,6 +376,7 @@ pub(crate) async fn deploy_project(
     }
 
     let results = deploy(client, &classes, &args).await?;
+    configure(&names).await;
     if purpose != Purpose::Tests {
         print_results(client, &classes, &results)?;
     }
@@ -504,7 +507,7 @@ impl LoadedDeployment {
 
 /// Reads a manifest. Returns its text, which the server gets, and its classes.
 pub(crate) fn read_manifest(path: &Path) -> Result<(String, Vec<Manifest>)> {
-    let bytes = input_file::bounded_file(path, MANIFEST_BYTES_MAX)?;
+    let text = input_file::bounded_text(path, MANIFEST_BYTES_MAX)?;
     let invalid = |problem: Problem| {
         let problem = Problem {
             subject: path.display().to_string(),
@@ -513,14 +516,8 @@ pub(crate) fn read_manifest(path: &Path) -> Result<(String, Vec<Manifest>)> {
         };
         Failure::Problem(Box::new(problem.into()))
     };
-    let text = std::str::from_utf8(&bytes).map_err(|error| {
-        invalid(Problem::new(
-            Code::Invalid,
-            format!("the manifest is not text: {error}"),
-        ))
-    })?;
-    let classes = Manifest::parse_all(text).map_err(invalid)?;
-    Ok((text.to_owned(), classes))
+    let classes = Manifest::parse_all(&text).map_err(invalid)?;
+    Ok((text, classes))
 }
 
 /// Determines the name of the class and the source of the component. Flags override the manifest,

@@ -6,6 +6,8 @@
 //! server answers, one runs in this process. So it ends with the command in any case.
 
 mod class_output;
+mod env_file;
+mod env_syntax;
 mod prompt;
 mod prompt_line;
 mod target;

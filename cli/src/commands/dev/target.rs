@@ -1,5 +1,7 @@
 //! Decides whether `oprc dev` may deploy to a server, and what a deployment may destroy there.
 
+use oprc_types::loopback::is_loopback;
+
 use crate::client::Client;
 use crate::commands::deploy::Purpose;
 use crate::failure::{Failure, Result};
@@ -21,6 +23,18 @@ impl Target {
             Self::Own { port } => Some(port),
             Self::Development | Self::Any => None,
         }
+    }
+
+    /// Whether the server is the developer's own, and so may get the values of `.env`.
+    ///
+    /// # Errors
+    /// The server is not ready.
+    pub(super) async fn is_private(self, client: &Client) -> Result<bool> {
+        let is_local = client.server().host_str().is_some_and(is_loopback);
+        if !is_local || client.has_several_servers() {
+            return Ok(false);
+        }
+        Ok(matches!(self, Self::Own { .. }) || client.is_development_server().await?)
     }
 
     /// Returns how the next deployment treats the server. Call this before each deployment, because

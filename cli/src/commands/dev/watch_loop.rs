@@ -8,6 +8,7 @@ use oprc_types::manifest::Manifest;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::env_file::EnvFile;
 use super::target::Target;
 use crate::client::Client;
 use crate::commands::cluster::grid;
@@ -44,6 +45,7 @@ pub(super) async fn run(
             ));
         })
         .ok();
+    let mut env_file = EnvFile::new(dir, client, target);
     loop {
         // read before the build, so that a change during the build starts another one
         let mut files = SourceFiles::read(dir)?;
@@ -77,7 +79,8 @@ pub(super) async fn run(
                 grid::create_missing(client, &classes).await?;
             }
             let purpose = target.check(client).await?;
-            deploy::deploy_project(client, dir, purpose).await
+            let configure = async |names: &[ClassName]| env_file.load(names).await;
+            deploy::deploy_project(client, dir, purpose, configure).await
         };
         match result.await {
             Ok(names) => {
@@ -94,7 +97,10 @@ pub(super) async fn run(
                 deployed.send_modify(|_| ()); // the receivers learn of the attempt
             }
         }
-        let changed = next_change(dir, &components, &assets, &files).await?;
+        let changed = tokio::select! {
+            changed = next_change(dir, &components, &assets, &files) => changed?,
+            never = env_file.follow(deployed) => match never {},
+        };
         message::print(&format!(
             "\n{} has changed",
             changed.strip_prefix(dir).unwrap_or(&changed).display()

@@ -72,7 +72,7 @@ async fn serve(dirs: &[PathBuf]) -> Result<()> {
         let (_, manifests) = deploy::read_manifest(&dir.join(DEFAULT_MANIFEST))?;
         build_if_changed(dir, &manifests).await?;
         grid::create_missing(&client, &manifests).await?;
-        classes.extend(deploy::deploy_project(&client, dir, Purpose::Tests).await?);
+        classes.extend(deploy::deploy_project(&client, dir, Purpose::Tests, async |_| ()).await?);
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await

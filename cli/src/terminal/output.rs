@@ -140,12 +140,18 @@ pub(crate) fn table<const N: usize>(
 pub(crate) fn table_without_header<const N: usize>(
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
+    table_of_rows(rows.into_iter().map(Vec::from))
+}
+
+/// A table whose number of columns depends on the input. All rows must have the same length.
+pub(crate) fn table_of_rows(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     // here too, because the widths of columns depend on it
-    let printable_row = |row: [String; N]| row.map(|cell| printable(&cell).into_owned());
-    let rows: Vec<_> = rows.into_iter().map(printable_row).collect();
+    let printable_cell = |cell: String| printable(&cell).into_owned();
+    let printable_row = |row: Vec<String>| row.into_iter().map(printable_cell).collect();
+    let rows: Vec<Vec<String>> = rows.into_iter().map(printable_row).collect();
     let widths = column_widths(&rows, |line| Some(line.len() + usize::from(GAP)));
     let width: usize = widths.iter().sum();
-    let height: usize = rows.iter().map(row_height).sum();
+    let height: usize = rows.iter().map(|row| row_height(row)).sum();
     if width <= PADDED_WIDTH_MAX && width * height <= PADDED_BYTES_MAX {
         padded_table(rows)
     } else {
@@ -155,7 +161,7 @@ pub(crate) fn table_without_header<const N: usize>(
 
 /// Pads every line to the widest one of its column, so it needs memory for the width times the
 /// height.
-fn padded_table<const N: usize>(rows: Vec<[String; N]>) -> String {
+fn padded_table(rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
     // Unit tests inherit the terminal of `cargo test`, and must not depend on its width.
     if cfg!(test) {
@@ -177,16 +183,16 @@ fn padded_table<const N: usize>(rows: Vec<[String; N]>) -> String {
 
 /// Takes time and memory linear in the size of `rows`. It wraps nothing, and a wide cell shifts
 /// only the rest of its own line.
-fn large_table<const N: usize>(rows: &[[String; N]]) -> String {
+fn large_table(rows: &[Vec<String>]) -> String {
     let widths = column_widths(rows, |line| {
         Some(line.chars().count()).filter(|chars| *chars <= ALIGNED_CHARS_MAX)
     });
     let mut out = String::new();
     for row in rows {
-        let mut cells = row.each_ref().map(|cell| cell.split('\n'));
+        let mut cells: Vec<_> = row.iter().map(|cell| cell.split('\n')).collect();
         for _ in 0..row_height(row) {
             let mut spaces = 0;
-            for (cell, width) in cells.iter_mut().zip(widths) {
+            for (cell, width) in cells.iter_mut().zip(&widths) {
                 let line = cell.next().unwrap_or_default();
                 if !line.is_empty() {
                     out.extend(std::iter::repeat_n(' ', std::mem::take(&mut spaces)));
@@ -202,17 +208,15 @@ fn large_table<const N: usize>(rows: &[[String; N]]) -> String {
 }
 
 /// Returns the largest width of a line in each column. Lines without a width do not count.
-fn column_widths<const N: usize>(
-    rows: &[[String; N]],
-    width: impl Fn(&str) -> Option<usize>,
-) -> [usize; N] {
-    std::array::from_fn(|column| {
+fn column_widths(rows: &[Vec<String>], width: impl Fn(&str) -> Option<usize>) -> Vec<usize> {
+    let widest = |column: usize| {
         let lines = rows.iter().flat_map(|row| row[column].split('\n'));
         lines.filter_map(&width).max().unwrap_or(0)
-    })
+    };
+    (0..rows.first().map_or(0, Vec::len)).map(widest).collect()
 }
 
-fn row_height<const N: usize>(row: &[String; N]) -> usize {
+fn row_height(row: &[String]) -> usize {
     let heights = row.iter().map(|cell| cell.split('\n').count());
     heights.max().unwrap_or(0)
 }

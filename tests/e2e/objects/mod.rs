@@ -23,3 +23,4 @@ mod queries_translations;
 mod queries_words;
 mod recreation;
 mod size;
+pub(crate) mod walks;

@@ -129,5 +129,8 @@ fn scan_of_too_many_objects_names_the_index_to_declare() {
                 "{problem}"
             );
         }
+        // The command line walks the class instead.
+        let found = server.cli(&["ls", &class.name, "--where", "n=1000"]).await;
+        assert_eq!(found.ok(), "id     version\no1000  1\n");
     });
 }

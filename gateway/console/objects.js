@@ -1,10 +1,12 @@
 // The objects of a class as a table of their fields. The address keeps its filters and its order.
 
 import { ApiError, get, path } from "./api.js";
-import { badge, button, count, failure, h, href, sequential, table, time } from "./dom.js";
+import { badge, button, failure, h, href, table, time } from "./dom.js";
 import { editInDialog, readFields } from "./editor.js";
 import { filterForm, hasOrder } from "./filters.js";
 import { DeclaredState, constants } from "./schema.js";
+import { countElement, totalsForm } from "./totals.js";
+import { findPage } from "./walk.js";
 
 const PAGE_OBJECTS = 25;
 /** The most fields that a query returns. */
@@ -24,21 +26,35 @@ export async function objects({ name, query, signal }) {
     order: query.get("order") ?? "",
   };
   let rows = [];
+  let source;
+  let totals;
+  /** Ends the requests and walks of the view. */
+  let viewing = new AbortController();
 
-  const load = sequential(async () => {
-    const source = { name, state, view, signal };
+  const load = async () => {
+    viewing.abort();
+    viewing = new AbortController();
+    totals?.clear();
+    const [total, walks, list] = [h("div"), h("div"), h("div")];
+    const walking = Promise.withResolvers();
+    const showProgress = (panel) => walking.resolve(walks.append(panel));
+    const signals = [signal, viewing.signal];
+    const loaded = { name, state, view, signal: AbortSignal.any(signals), showProgress };
+    source = loaded;
     const filters = activeFilters(view, change);
-    try {
-      const [page, total] = await Promise.all([readPage(source), readCount(source)]);
+    const showPage = (page) => {
       rows = page.items;
-      results.replaceChildren(
-        h("div", { class: "row" }, total, filters),
-        listing(source, page, change),
-      );
-    } catch (error) {
-      results.replaceChildren(h("div", { class: "row" }, filters), failure(error));
-    }
-  });
+      list.append(listing(loaded, page, change));
+    };
+    const complete = Promise.all([
+      readPage(loaded).then(showPage, (error) => list.append(failure(error))),
+      countElement(loaded).then((element) => element && total.append(element)),
+    ]);
+    // The old view stays until the new one is complete, or has a walk whose progress it can show.
+    await Promise.race([complete, walking.promise]);
+    if (loaded.signal.aborted) return;
+    results.replaceChildren(h("div", { class: "row" }, total, filters), walks, list);
+  };
   // A query cannot select by the id, so a prefix and conditions replace each other.
   const change = (changed) => {
     view = { prefix: "", where: [], order: "", ...changed };
@@ -63,11 +79,17 @@ export async function objects({ name, query, signal }) {
   const label = h("span", {}, "Beginning of the id ", h("small", {}, "Enter opens it"));
 
   await load();
+  // Without a declared state, objects show which fields there are. A walk has found none yet.
+  if (!state.keys.length && !rows.length) {
+    const all = { ...source, view: { prefix: "", where: [], order: "" } };
+    rows = (await readPage(all).catch(() => ({ items: [] }))).items;
+  }
   const indexed = document.indexes.flatMap(({ fields }) =>
     fields.map((it) => it.replace(/^-/, "")),
   );
   const keys = [...new Set([...columnsOf(state, rows), ...indexed])];
   const add = (condition) => change({ where: [...new Set([...view.where, condition])] });
+  totals = totalsForm(keys, () => source);
   return [
     h(
       "div",
@@ -75,6 +97,7 @@ export async function objects({ name, query, signal }) {
       h("form", { onsubmit: open }, h("label", {}, label, prefix)),
       filterForm(state, keys, add),
     ),
+    totals.element,
     results,
   ];
 }
@@ -94,9 +117,10 @@ function activeFilters({ where, order }, change) {
  * returns the declared fields at once. But it finds no ids, and fails for a large class without an
  * index. Then each object is read by itself.
  */
-async function readPage({ name, state, view, signal }, cursor) {
+async function readPage(source, cursor) {
+  const { name, state, view, signal } = source;
   const names = ["classes", name, "objects"];
-  const list = (field) => get(path(names, { ...view, field, cursor, limit: PAGE_OBJECTS }), signal);
+  const list = (fields) => findPage(source, { fields, limit: PAGE_OBJECTS }, cursor);
   if (state.keys.length > 0 && !view.prefix) {
     try {
       return await list(state.keys.slice(0, COLUMNS_MAX));
@@ -116,14 +140,6 @@ async function readPage({ name, state, view, signal }, cursor) {
   };
   const { items, next } = await list();
   return { items: await Promise.all(items.map(withFields)), next };
-}
-
-/** The number of objects as an element; null if no query can count them. */
-async function readCount({ name, view: { prefix, where }, signal }) {
-  if (prefix) return null;
-  const url = path(["classes", name, "object-count"], { where });
-  const total = await get(url, signal).catch(() => null);
-  return total && h("p", {}, total.more && "more than ", count(total.count, "object"));
 }
 
 /** The declared fields, or else those that the objects have, without the entries of collections. */

@@ -79,6 +79,8 @@ static FILES: &[ConsoleFile] = &[
     console_file!("schema.js", SCRIPT),
     console_file!("statistics.js", SCRIPT),
     console_file!("timeline.js", SCRIPT),
+    console_file!("totals.js", SCRIPT),
+    console_file!("walk.js", SCRIPT),
     console_file!("work-item.js", SCRIPT),
     console_file!("work.js", SCRIPT),
     console_file!("workers.js", SCRIPT),

@@ -7,3 +7,4 @@ mod grids;
 mod objects;
 mod pages;
 mod screenshot;
+mod walks;

@@ -37,6 +37,7 @@ mod workflows;
 
 pub use components::maintenance::Retention;
 pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};
+pub use oprc_wasm::value::FieldTypes;
 pub use oprc_wasm::{
     AssetFile, CompilerConfig, CompilerProgram, restore_component, run_as_compiler, with_assets,
     without_assets,

@@ -9,9 +9,10 @@ use oprc_types::access::CONNECT_METHOD;
 use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
+use oprc_types::version::Feature;
 use oprc_types::wire::{
     Admission, ConnectionCall, Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm,
-    Purpose,
+    Precondition, Purpose,
 };
 use tokio::time::Instant;
 
@@ -219,6 +220,31 @@ impl InvocationRequest<'_> {
             Err(error) if error.problem().kind() == Code::Invalid && is_workflow() => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    /// As [`Self::run`], but the method runs only if its object meets the precondition.
+    ///
+    /// # Errors
+    /// `version-mismatch`; `invalid` for a function or a workflow; `conflict` in a cluster whose
+    /// hosts may ignore the precondition.
+    pub(crate) async fn run_if(
+        &self,
+        precondition: Precondition,
+        consistency: Option<Consistency>,
+    ) -> Result<Invoked> {
+        let method = self.address.resolve(self.context).await?;
+        let catalog = self.context.state.catalog();
+        if self.address.object.is_none() || self.address.is_workflow(&catalog) {
+            let detail = "the call of a function or a workflow cannot have a precondition";
+            return Err(ApiError::invalid(detail).hint("omit If-Match and If-None-Match"));
+        }
+        let version = catalog.version();
+        version.require(Feature::ConditionalCalls, "a call with a precondition")?;
+        let complete = |invoke: &mut Invoke| {
+            invoke.purpose = Some(Purpose::Conditional(Box::new(precondition.clone())));
+        };
+        self.send(&method, consistency, self.context, complete)
+            .await
     }
 
     /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`,

@@ -174,7 +174,11 @@ pub(crate) fn check_size(writes: &[FieldWrite], limits: &ClassLimits) -> Result<
     Ok(())
 }
 
-fn check_precondition(
+/// Checks that an object with this tag meets the precondition. `None` stands for no object.
+///
+/// # Errors
+/// `version-mismatch`
+pub(crate) fn check_precondition(
     precondition: Option<&Precondition>,
     tag: Option<Tag>,
 ) -> Result<(), Problem> {

@@ -14,6 +14,7 @@ pub(crate) mod idle_upgrades;
 pub(crate) mod keyed_functions;
 pub(crate) mod output_starts;
 pub(crate) mod participant;
+mod precondition;
 mod read_only;
 pub(crate) mod reservation;
 pub(crate) mod run_outcome;

@@ -9,6 +9,7 @@ use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 
 use super::idle_upgrades::upgrade_object;
+use super::precondition;
 use super::turn_executor::TurnExecutor;
 use crate::components::class_registry::LoadedClass;
 use crate::durable::lock_record::decode_prepared;
@@ -75,6 +76,7 @@ async fn run_once(
         (snapshot, permission) =
             Box::pin(read_snapshot(turns, class, object, call, opened)).await?;
     }
+    precondition::check_call(turns, class, call, &snapshot)?;
     let tag = snapshot.base();
 
     let guests = &turns.guests;

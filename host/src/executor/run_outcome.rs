@@ -270,6 +270,19 @@ impl RunOutcome {
         }))
     }
 
+    /// The outcome of a call whose precondition has failed. It commits nothing, and passes the
+    /// output gate like any reply.
+    pub(super) fn of_refusal(snapshot: Box<TurnSnapshot>, problem: Problem) -> Self {
+        Self::Completed(Box::new(CompletedRun {
+            snapshot,
+            reply: Err(problem),
+            write_set: None,
+            mode: RunMode::Plain,
+            lease: None,
+            session: None,
+        }))
+    }
+
     /// The outcome of a failed run of a durable turn, unless the failure ends that turn.
     fn of_interruption(
         problem: &Problem,

@@ -30,6 +30,7 @@ use tokio_util::task::TaskTracker;
 
 use super::connection_turn;
 use super::output_starts::OutputStarts;
+use super::precondition;
 use super::run_outcome::RunOutcome;
 use super::running_functions::RunningFunctions;
 use super::state_upgrade::upgrade_state;
@@ -293,7 +294,7 @@ impl TurnExecutor {
             // can interrupt the run.
             let calling_turn = &ticket.pipeline().calling_turn;
             let outcome = {
-                let run = pin!(self.run_body(request, body, snapshot));
+                let run = pin!(self.run_body(request, body, snapshot, turn.has_effects));
                 let run = pin!(ticket.run_for(request.client(), run));
                 calling_turn.run(run).await
             };
@@ -488,13 +489,22 @@ impl TurnExecutor {
         Ok(true)
     }
 
-    /// Runs a body once. Nothing of it is committed yet.
+    /// Runs a body once. Nothing of it is committed yet. A turn that `has_effects` has begun, so
+    /// its precondition can no longer refuse it.
     async fn run_body(
         &self,
         request: &TurnRequest<'_>,
         body: ResolvedBody<'_>,
         snapshot: Box<TurnSnapshot>,
+        has_effects: bool,
     ) -> RunOutcome {
+        if let ResolvedBody::Method(class, call) = &body
+            && !has_effects
+            && let Err(problem) = precondition::check_call(self, class, call, &snapshot)
+        {
+            return RunOutcome::of_refusal(snapshot, problem);
+        }
+
         if let Some(call) = request.connection() {
             match Box::pin(connection_turn::has_ended(&snapshot, call)).await {
                 Ok(false) => {}

@@ -1,6 +1,7 @@
 //! Calls of methods and functions over REST. The gateway forwards arguments and results as bytes;
 //! the host converts them from and to JSON.
 
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -15,10 +16,12 @@ use super::asynchronous;
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
+use crate::http::etag::write_condition;
 use crate::http::header_parameter::header;
 use crate::http::{
-    ConsistencyParam, IdempotencyKey, JSON, JsonText, OCTETS, Octets, Prefer, Query, accepted_form,
-    body_form, bytes, json_text, path, prefers_async, with_staleness,
+    ConsistencyParam, IdempotencyKey, JSON, JsonText, OCTETS, Octets, Prefer, Query,
+    WriteCondition, accepted_form, body_form, bytes, json_text, path, prefers_async,
+    with_staleness,
 };
 use crate::logs;
 use crate::metrics::Protocol;
@@ -52,7 +55,7 @@ impl IntoParams for GuestHeaders {
 /// arguments the body is optional. If the only parameter is a `list<u8>`, the body may also be raw
 /// bytes. The call of a workflow is always asynchronous.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/objects/{id}/invoke/{method}", operation_id = "invokeMethod",
-    params(ConsistencyParam, IdempotencyKey, Prefer, GuestHeaders),
+    params(ConsistencyParam, WriteCondition, IdempotencyKey, Prefer, GuestHeaders),
     request_body(content((Option<Value> = JSON), (Option<Octets> = OCTETS))),
     responses(
         (status = 200, description = "The result.", content((Value = JSON), (Octets = OCTETS)), headers(
@@ -137,7 +140,7 @@ pub(crate) async fn serve(
 
 /// Call a method or function that the body names
 #[utoipa::path(post, path = "/api/v1/invoke", operation_id = "invoke",
-    params(ConsistencyParam, IdempotencyKey, Prefer, GuestHeaders),
+    params(ConsistencyParam, WriteCondition, IdempotencyKey, Prefer, GuestHeaders),
     request_body = InvokeDocument,
     responses(
         (status = 200, description = "The result.", content((Value = JSON), (Octets = OCTETS)), headers(
@@ -192,6 +195,9 @@ async fn run(
         headers: guest_headers(headers)?,
         protocol: Protocol::Rest,
     };
+    if headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH) {
+        return Box::pin(run_conditional(request, headers, consistency)).await;
+    }
     if !prefers_async(headers) {
         match request.run_unless_workflow(consistency).await {
             Ok(Some(invoked)) => return respond(invoked, request.id),
@@ -208,6 +214,27 @@ async fn run(
     }
     // boxed, like the error above, to keep the future of the common call small
     Box::pin(asynchronous::respond_accepted(request)).await
+}
+
+/// Runs a call with `If-Match` or `If-None-Match`. The host checks them before `authorize`, and a
+/// refusal tells the version of the object. So the caller must be allowed to read the object.
+async fn run_conditional(
+    request: InvocationRequest<'_>,
+    headers: &HeaderMap,
+    consistency: Option<Consistency>,
+) -> Result<Response> {
+    let context = request.context;
+    let MethodAddress { class, object, .. } = request.address;
+    context.check(Permission::InClass(Action::Read, class))?;
+    if prefers_async(headers) {
+        let error = ApiError::invalid("an asynchronous call cannot have a precondition");
+        return Err(error.hint("omit If-Match and If-None-Match"));
+    }
+    let precondition = write_condition(context, headers).await?.unwrap_or_default();
+    match request.run_if(precondition, consistency).await {
+        Ok(invoked) => respond(invoked, request.id),
+        Err(error) => Err(logs::add_output(context, class, object, error).await),
+    }
 }
 
 /// 200 with the result as the body, or 204 for a method without a result.

@@ -84,6 +84,10 @@ impl From<&Class> for ClassSummary {
 pub struct ClassDocument {
     /// The class's name.
     pub class: String,
+    /// Distinguishes the class from any other class with its name: in another cluster, before a
+    /// purge, or before a restore. Deployments do not change it. Absent for end users.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
     /// The documentation in the source; absent if the component declares none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doc: Option<String>,
@@ -196,6 +200,7 @@ impl ClassDocument {
     /// The description for a `reader` who can only call the class.
     pub(super) fn public(view: &CatalogView, class: &Class, reader: &Caller) -> Self {
         Self {
+            identity: None,
             exposure: None,
             limits: BTreeMap::new(),
             suspension: None,
@@ -215,8 +220,10 @@ impl ClassDocument {
         let reach = access.and_then(|access| access.reach.as_ref());
         let keys = LIMIT_SETTINGS.iter().map(|limit| limit.key.to_owned());
         let suspension = view.suspension(&class.name);
+        let cluster = view.founding.map(|founding| founding.cluster);
         Self {
             class: class.name.clone(),
+            identity: cluster.map(|cluster| format!("{cluster:x}-{}", class.id.0)),
             doc: non_empty(class.doc.clone()),
             version: class.version,
             digest: hex(&class.digest),

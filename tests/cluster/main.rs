@@ -13,6 +13,7 @@ mod atomic_purge;
 mod audit;
 mod backup;
 mod bank;
+mod bulk_repair;
 mod canary;
 mod catalog_leader;
 mod class_lifecycle;

@@ -68,6 +68,11 @@ impl Problem {
             .unwrap_or_default()
     }
 
+    /// Adds or replaces a text member of the document.
+    pub(crate) fn set_member(&mut self, name: &str, text: &str) {
+        self.document.insert(name.to_owned(), text.into());
+    }
+
     /// The subject of the operation.
     pub(crate) fn subject(&self) -> Subject<'_> {
         Subject::parse(self.member("subject"), self.object.as_deref())

@@ -4,6 +4,7 @@ mod bench;
 mod deploy;
 mod dev;
 mod doctor;
+mod each;
 mod export;
 mod generated_clients;
 mod grids;

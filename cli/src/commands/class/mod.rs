@@ -1,7 +1,9 @@
 //! `oprc class`: the deployed classes, their versions and their configuration.
 
+mod bulk_calls;
 mod config;
 pub(crate) mod describe;
+mod each;
 pub(crate) mod exposure;
 pub(crate) mod method_table;
 mod transfer;
@@ -14,6 +16,7 @@ use oprc_types::id::{ClassName, MethodName};
 use reqwest::Method;
 
 use self::config::{ConfigArgs, SecretArgs};
+use self::each::EachArgs;
 use self::transfer::export::{self, ExportArgs};
 use self::transfer::import::{self, ImportArgs};
 use self::typed_client::ClientCodeArgs;
@@ -56,12 +59,18 @@ pub(crate) enum ClassCommand {
     /// names the objects whose migration fails. Calls continue meanwhile. It is safe to interrupt
     /// and to repeat: an object that is up to date is not written.
     Upgrade(ClassUpgradeArgs),
-    /// Write the objects of a class as JSON Lines
+    /// Call a method on each matching object of a class, exactly once
+    ///
+    /// It needs no index, and names each object whose call fails. After an interruption or a
+    /// failure, the same command continues the run, and repeats no call that took effect. After a
+    /// complete run, the same command begins a new run.
+    Each(EachArgs),
+    /// Write the objects of a class as JSON Lines or CSV
     ///
     /// With their fields, collections, state versions and expiry times, but without timers,
     /// messages, tasks and workflows. Each object is read as of one moment, while calls continue.
     Export(ExportArgs),
-    /// Create objects of a class from JSON Lines, such as those of an export
+    /// Create objects of a class from JSON Lines, a JSON array or CSV
     ///
     /// A bad line is named and skipped. It is safe to interrupt and to repeat: an object that has
     /// the same values already is not written.
@@ -123,6 +132,7 @@ pub(crate) async fn run(client: &Client, command: ClassCommand) -> Result<()> {
         ClassCommand::Secret(args) => config::secret(client, args).await,
         ClassCommand::Client(args) => typed_client::run(client, args).await,
         ClassCommand::Upgrade(args) => upgrade::run(client, args).await,
+        ClassCommand::Each(args) => Box::pin(each::run(client, args)).await,
         ClassCommand::Export(args) => export::run(client, args).await,
         ClassCommand::Import(args) => import::run(client, args).await,
         ClassCommand::ReadOnly(args) => {

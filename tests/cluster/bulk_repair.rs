@@ -23,7 +23,7 @@ const SIZE_VARIABLE: &str = "OPRC_TEST_OBJECTS";
 const GROUPS: usize = 10;
 /// Each `amount` is below this, except in an object whose repair must fail.
 const AMOUNT_LIMIT: usize = 997;
-const MEMORY_FACTOR_MAX: f64 = 1.5;
+const MEMORY_PERCENT_MAX: usize = 150;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_mins(30);
 
@@ -46,13 +46,10 @@ fn large_class_is_summed_and_repaired_in_constant_memory() {
         let _logs_on_panic = items.cluster.show_logs_on_panic();
         let small = items.grow_and_check(0..size / 10).await;
         let large = items.grow_and_check(size / 10..size).await;
-        let factor = |large: usize, small: usize| large as f64 / small as f64;
-        let command = factor(large.command_kib, small.command_kib);
-        let server = factor(large.server_kib, small.server_kib);
-        println!(
-            "ten times the objects: memory of the command x{command:.2}, of a server x{server:.2}"
-        );
-        assert!(command <= MEMORY_FACTOR_MAX && server <= MEMORY_FACTOR_MAX);
+        let command = large.command_kib * 100 / small.command_kib;
+        let server = large.server_kib * 100 / small.server_kib;
+        println!("with ten times the objects, the command needs {command}%, a server {server}%");
+        assert!(command <= MEMORY_PERCENT_MAX && server <= MEMORY_PERCENT_MAX);
     });
 }
 

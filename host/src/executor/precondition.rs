@@ -8,7 +8,7 @@ use oprc_types::wire::Purpose;
 
 use super::turn_executor::TurnExecutor;
 use crate::commit::external_write::check_precondition;
-use crate::components::class_registry::LoadedClass;
+use crate::components::class_registry::find_class;
 use crate::components::receiver_checks::{LaterCall, Receiver};
 use crate::turn::request::{MethodCall, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
@@ -21,7 +21,6 @@ use crate::turn::snapshot::TurnSnapshot;
 /// gets that error instead: `invalid` for its method or arguments, or `payload-too-large`.
 pub(super) fn check_call(
     turns: &TurnExecutor,
-    class: &LoadedClass,
     call: &MethodCall<'_>,
     snapshot: &TurnSnapshot,
 ) -> Result<(), Problem> {
@@ -43,7 +42,9 @@ pub(super) fn check_call(
         form: call.invoke.form(),
     };
     let receivers = &turns.guests.objects.receivers;
-    let rejection = receivers.check(&class.class, refused).err();
+    let catalog = snapshot.location.catalog();
+    let class = find_class(&catalog, &snapshot.class)?;
+    let rejection = receivers.check(class, refused).err();
     let problem = rejection.filter(|_| !is_upgrade).unwrap_or(mismatch);
     Err(problem.with_execution(Execution::NotRun).public())
 }

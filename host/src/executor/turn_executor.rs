@@ -498,9 +498,9 @@ impl TurnExecutor {
         snapshot: Box<TurnSnapshot>,
         has_effects: bool,
     ) -> RunOutcome {
-        if let ResolvedBody::Method(class, call) = &body
+        if let ResolvedBody::Method(_, call) = &body
             && !has_effects
-            && let Err(problem) = precondition::check_call(self, class, call, &snapshot)
+            && let Err(problem) = precondition::check_call(self, call, &snapshot)
         {
             return RunOutcome::of_refusal(snapshot, problem);
         }

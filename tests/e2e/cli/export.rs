@@ -103,6 +103,13 @@ fn objects_reach_another_cluster_with_their_bytes_and_times() {
             "{repeated}"
         );
 
+        let manifest = "expire_after_hours = 100";
+        let from_table = Class::deploy(&new, "FromTable", guests::counter(), manifest).await;
+        let as_table = ["class", "export", &source.name, "--format", "csv"];
+        let table = old.cli(&as_table).await.ok();
+        import(&new, &from_table, &table, &[]).await.ok();
+        assert!(export(&new, &from_table).await == text, "the table differs");
+
         new.restart_ahead(Duration::from_hours(5)).await;
         eventually("the objects have expired at their old times", || async {
             export(&new, &target).await.is_empty().then_some(())
@@ -212,5 +219,66 @@ fn interrupted_import_and_export_are_continued() {
         server.cli(&command).await.ok();
         assert_eq!(fs::read_to_string(&file).unwrap(), lines.concat());
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
+    });
+}
+
+#[test]
+fn array_is_imported_and_a_filtered_table_is_resumed() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Filtered", guests::counter(), "").await;
+        let object = |n: u32| json!({ "id": format!("o{n}"), "fields": { "n": n, "name": "=é" } });
+        let array = serde_json::to_string_pretty(&Value::from_iter((0..5).map(object))).unwrap();
+        let cut_off = import(&server, &class, array.trim_end_matches(']'), &[]).await;
+        let message = cut_off.fails(1);
+        assert!(message.contains("the array has no end"), "{message}");
+        assert!(message.contains("after the object in line 30"), "{message}");
+        let repeated = import(&server, &class, &array, &[]).await.ok();
+        assert!(repeated.contains("5 already there"), "{repeated}");
+
+        // An unfinished object stops the export after o1.
+        let unfinished = json!({ "n": 3, "$unfinished-import": true });
+        class.object("o3").put(&unfinished).send().await.ok();
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("objects.csv");
+        let path = file.to_str().unwrap();
+        let conditions = ["--where", "n>0", "--filter", r#"{"$not":{"n":2}}"#];
+        let command = [
+            &["class", "export", &class.name, path, "--resume"],
+            &conditions[..],
+        ]
+        .concat();
+        server.cli(&command).await.fails(1);
+        class.object("o1").put(&json!({ "n": 9 })).send().await.ok();
+        class.object("o3").put(&json!({ "n": 3 })).send().await.ok();
+        server.cli(&command).await.ok();
+        assert_eq!(
+            fs::read_to_string(&file).unwrap(),
+            "\u{feff}id,n,name,$state_version\no1,1,'=é,1\no3,3,,1\no4,4,'=é,1\n"
+        );
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
+    });
+}
+
+#[test]
+fn table_with_a_fault_writes_nothing() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Table", guests::counter(), "").await;
+        let file = server.scratch().join("table");
+        fs::write(&file, "Stock\r\nID;count\r\na;1\r\nb;1.234\r\n").unwrap();
+        let command = ["class", "import", &class.name, "-", "--decimal", "comma"];
+
+        let refused = server.cli_with(&command[..4], &[], Some(&file)).await;
+        let message = refused.fails(1);
+        for part in ["line 4", "1.234", "nothing was imported", "--decimal"] {
+            assert!(message.contains(part), "{message}");
+        }
+        class.object("a").get().await.expect(404);
+
+        server.cli_with(&command, &[], Some(&file)).await.ok();
+        assert_eq!(class.object("b").fields().await, json!({ "count": 1234 }));
     });
 }

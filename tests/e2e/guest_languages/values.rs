@@ -402,6 +402,13 @@ async fn stored_values_fit_the_declared_state(server: &Server) {
     server.cli(&["class", "export", "Values", file]).await.ok();
     let import = ["class", "import", "Values", file, "--overwrite"];
     server.cli(&import).await.ok();
+
+    // A table restores every value with the same bytes.
+    let table = server.scratch().join("values.csv");
+    let table = table.to_str().unwrap();
+    server.cli(&["class", "export", "Values", table]).await.ok();
+    let compared = server.cli(&["class", "import", "Values", table]).await.ok();
+    assert!(compared.contains("imported 0 objects, "), "{compared}");
 }
 
 async fn value_of_another_type_is_named(class: &Class) {

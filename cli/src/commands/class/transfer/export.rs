@@ -2,6 +2,9 @@
 //!
 //! A file gets its name when it is complete. Until then it is its own checkpoint: `--resume` cuts
 //! it after the last whole object, and goes on with the next id.
+//!
+//! The columns of a table are known only at the end. So its checkpoint has JSON Lines too, which
+//! are then converted.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -9,26 +12,30 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
-use oprc_gateway::documents::{Listing, ObjectSummary};
-use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::limits::PAGE_ITEMS_MAX;
+use oprc_types::id::ClassName;
+use oprc_types::limits::MIB;
 use serde::Serialize;
 
+use super::format::FileFormat;
 use super::left_out::LeftOut;
 use super::line::Line;
-use super::reader::{read_object, send_retried};
+use super::selection::Selection;
+use super::table::{DeclaredState, OBJECT_BYTES_MAX, write_table};
 use crate::arguments::address::class_path;
-use crate::client::{Client, parse_json};
+use crate::client::Client;
+use crate::commands::class::describe::read_class;
 use crate::failure::{Failure, Result, cannot_create, cannot_read};
 use crate::terminal::message;
-use crate::terminal::output::{self, counted};
+use crate::terminal::output::counted;
 
 /// Objects that are read at the same time.
 const CONCURRENT_OBJECTS: usize = 16;
 
 /// `oprc class export`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  oprc class export Order orders.jsonl")]
+#[command(
+    after_help = "Examples:\n  oprc class export Order orders.jsonl\n  oprc class export Order open.csv --where status=open"
+)]
 pub(crate) struct ExportArgs {
     /// The class
     class: ClassName,
@@ -37,6 +44,20 @@ pub(crate) struct ExportArgs {
     /// Continue an interrupted export to this file
     #[arg(long, requires = "file")]
     resume: bool,
+    /// The format [default: by the extension of the file, or jsonl]
+    #[arg(long)]
+    format: Option<FileFormat>,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// A running export.
+struct Export<'a> {
+    client: &'a Client,
+    class: &'a ClassName,
+    selection: &'a Selection,
+    /// The delimiter and the declared state, if the export is a table.
+    table: Option<(u8, DeclaredState)>,
 }
 
 /// The whole objects at the start of an interrupted export.
@@ -54,15 +75,31 @@ struct Summary {
     /// The number of objects, with those before a checkpoint.
     exported: u64,
     left_out: LeftOut,
+    /// What a spreadsheet will not show.
+    #[serde(skip)]
+    warnings: Vec<String>,
 }
 
 pub(crate) async fn run(client: &Client, args: ExportArgs) -> Result<()> {
     let class = &args.class;
     check_class(client, class).await?;
     let path = args.file.filter(|path| path != Path::new("-"));
+    let named = path.as_deref().and_then(FileFormat::of_path);
+    let mut table = None;
+    if let Some(delimiter) = args.format.or(named).and_then(FileFormat::delimiter) {
+        let deployed = read_class(client, class).await?;
+        let state = DeclaredState::new(deployed.state_version, deployed.state_schema.as_deref());
+        table = Some((delimiter, state));
+    }
+    let export = Export {
+        client,
+        class,
+        selection: &args.selection,
+        table,
+    };
     let mut summary = match &path {
-        Some(path) => export_to_file(client, class, path, args.resume).await?,
-        None => export(client, class, &Checkpoint::default(), io::stdout()).await?,
+        Some(path) => export.write_file(path, args.resume).await?,
+        None => export.write_standard_output().await?,
     };
     summary.left_out.count_work(client, class).await;
 
@@ -74,137 +111,125 @@ pub(crate) async fn run(client: &Client, args: ExportArgs) -> Result<()> {
         )?;
     }
     // Also with `--output json`: an export to the standard output prints no summary.
-    if let Some(warning) = summary.left_out.warning() {
-        message::print(&warning);
+    for warning in summary.warnings.iter().chain(&summary.left_out.warning()) {
+        message::print(warning);
     }
     Ok(())
 }
 
-async fn export_to_file(
-    client: &Client,
-    class: &ClassName,
-    path: &Path,
-    resume: bool,
-) -> Result<Summary> {
-    // The rename would replace a device, a pipe or a link, and not write to it.
-    if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(Failure::Usage(format!(
-            "{} is not a regular file; leave it out, and redirect the standard output",
-            path.display()
-        )));
-    }
-    // With the class in its name, the export of another class cannot continue it.
-    let partial = path.with_added_extension(format!("{class}.partial"));
-    let name = partial.display();
-    let file = File::options()
-        .read(true)
-        .append(true)
-        .create(true)
-        .open(&partial)
-        .map_err(cannot_create(&name))?;
-    file.try_lock().map_err(|error| {
-        Failure::operation(format!("another export may be using {name}"), error)
-    })?;
-    if let Ok(replaced) = path.metadata() {
-        file.set_permissions(replaced.permissions())?;
+impl Export<'_> {
+    async fn write_standard_output(&self) -> Result<Summary> {
+        let start = Checkpoint::default();
+        let Some((delimiter, state)) = &self.table else {
+            return self.write_lines(&start, io::stdout()).await;
+        };
+        let lines = tempfile::tempfile().map_err(cannot_create("a temporary file"))?;
+        let mut summary = self.write_lines(&start, &lines).await?;
+        summary.warnings = write_table(BufReader::new(lines), state, *delimiter, io::stdout())?;
+        Ok(summary)
     }
 
-    let done = if resume {
-        Checkpoint::find(BufReader::new(&file)).map_err(cannot_read(&name))?
-    } else {
-        Checkpoint::default()
-    };
-    file.set_len(done.bytes)?;
-    let summary = export(client, class, &done, &file).await.inspect_err(|_| {
-        client.note(&format!("note: --resume continues the export in {name}"));
-    })?;
-
-    file.sync_all()?;
-    fs::rename(&partial, path).map_err(cannot_create(path.display()))?;
-    Ok(summary)
-}
-
-/// Writes the objects that follow `done`.
-async fn export(
-    client: &Client,
-    class: &ClassName,
-    done: &Checkpoint,
-    out: impl Write,
-) -> Result<Summary> {
-    let progress = output::step_progress("objects", 0);
-    if !progress.is_hidden() {
-        // The API counts only up to a limit, and ids are cheap to list.
-        let mut pages = IdPages::First;
-        while let Some(ids) = pages.read(client, class).await? {
-            progress.inc_length(ids.len() as u64);
+    async fn write_file(&self, path: &Path, resume: bool) -> Result<Summary> {
+        // The rename would replace a device, a pipe or a link, and not write to it.
+        if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
+            return Err(Failure::Usage(format!(
+                "{} is not a regular file; leave it out, and redirect the standard output",
+                path.display()
+            )));
         }
+        // The name keeps an export of another class or with other conditions from continuing it.
+        let (class, conditions) = (self.class, self.selection.name_suffix());
+        let partial = path.with_added_extension(format!("{class}{conditions}.partial"));
+        let name = partial.display();
+        let file = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .open(&partial)
+            .map_err(cannot_create(&name))?;
+        file.try_lock().map_err(|error| {
+            Failure::operation(format!("another export may be using {name}"), error)
+        })?;
+        if let Ok(replaced) = path.metadata() {
+            file.set_permissions(replaced.permissions())?;
+        }
+
+        let done = if resume {
+            Checkpoint::find(BufReader::new(&file)).map_err(cannot_read(&name))?
+        } else {
+            Checkpoint::default()
+        };
+        file.set_len(done.bytes)?;
+        let mut summary = self.write_lines(&done, &file).await.inspect_err(|_| {
+            self.client
+                .note(&format!("note: --resume continues the export in {name}"));
+        })?;
+
+        let Some((delimiter, state)) = &self.table else {
+            file.sync_all()?;
+            fs::rename(&partial, path).map_err(cannot_create(path.display()))?;
+            return Ok(summary);
+        };
+        let converted = partial.with_added_extension("table");
+        let table = File::create(&converted).map_err(cannot_create(converted.display()))?;
+        table.set_permissions(file.metadata()?.permissions())?;
+        summary.warnings = write_table(BufReader::new(&file), state, *delimiter, &table)?;
+        table.sync_all()?;
+        fs::rename(&converted, path).map_err(cannot_create(path.display()))?;
+        fs::remove_file(&partial)?;
+        Ok(summary)
     }
 
-    let mut out = BufWriter::new(out);
-    let mut exported = done.objects;
-    let mut left_out = LeftOut::default();
-    if done.objects > 0 {
-        left_out.add_timers(None);
-    }
-    let mut pages = IdPages::First;
-    while let Some(mut ids) = pages.read(client, class).await? {
-        ids.retain(|id| id.as_str() > done.last_id.as_str());
-        let reads = ids.iter().map(|id| read_object(client, class, id));
-        let mut reads = stream::iter(reads).buffered(CONCURRENT_OBJECTS);
-        while let Some(read) = reads.next().await {
-            let Some(object) = read? else { continue };
-            if object.lines.is_unfinished {
-                return Err(Failure::Unsuccessful(
-                    format!("{class}/{} is imported only in part", object.lines.id),
-                    "repeat its import, or delete it",
-                ));
+    /// Writes the objects that follow `done`, as JSON Lines.
+    async fn write_lines(&self, done: &Checkpoint, out: impl Write) -> Result<Summary> {
+        let (client, class, selection) = (self.client, self.class, self.selection);
+        let mut out = BufWriter::new(out);
+        let mut exported = done.objects;
+        let mut left_out = LeftOut::default();
+        if done.objects > 0 {
+            left_out.add_timers(None);
+        }
+        let mut walk = selection.walk(client, class).after_id(&done.last_id);
+        while let Some(items) = walk.next_items().await? {
+            let reads = items.iter().map(|item| selection.read(client, class, item));
+            let mut reads = stream::iter(reads).buffered(CONCURRENT_OBJECTS);
+            while let Some(read) = reads.next().await {
+                let Some(object) = read? else { continue };
+                let id = &object.lines.id;
+                if object.lines.is_unfinished {
+                    return Err(Failure::Unsuccessful(
+                        format!("{class}/{id} is imported only in part"),
+                        "repeat its import, or delete it",
+                    ));
+                }
+                if self.table.is_some() && object.lines.bytes > OBJECT_BYTES_MAX {
+                    let mib = OBJECT_BYTES_MAX / MIB;
+                    return Err(Failure::Unsuccessful(
+                        format!("{class}/{id} has more than {mib} MiB, which a row cannot hold"),
+                        "export to a .jsonl file, or leave the object out with --where",
+                    ));
+                }
+                object.lines.copy_to(&mut out)?;
+                left_out.add_timers(object.timers);
+                exported += 1;
             }
-            object.lines.copy_to(&mut out)?;
-            left_out.add_timers(object.timers);
-            exported += 1;
-            progress.set_position(exported);
         }
-    }
-    out.flush()?;
+        out.flush()?;
 
-    // If the class was removed meanwhile, its last objects have only seemed to be deleted.
-    check_class(client, class).await?;
-    Ok(Summary { exported, left_out })
+        // If the class was removed meanwhile, its last objects have only seemed to be deleted.
+        check_class(client, class).await?;
+        Ok(Summary {
+            exported,
+            left_out,
+            warnings: Vec::new(),
+        })
+    }
 }
 
 /// Fails unless the class exists and the caller may read its objects.
 async fn check_class(client: &Client, class: &ClassName) -> Result<()> {
     let request = client.get(&class_path(class, &["objects"]));
     request.query("limit", [1]).send().await.map(drop)
-}
-
-/// A position in the listing of a class's objects.
-enum IdPages {
-    First,
-    At(String),
-    End,
-}
-
-impl IdPages {
-    /// Reads the next ids; `None` at the end.
-    async fn read(&mut self, client: &Client, class: &ClassName) -> Result<Option<Vec<ObjectId>>> {
-        let cursor = match &*self {
-            Self::First => None,
-            Self::At(cursor) => Some(cursor.clone()),
-            Self::End => return Ok(None),
-        };
-        let request = client
-            .get(&class_path(class, &["objects"]))
-            .query("limit", [PAGE_ITEMS_MAX])
-            .query("cursor", cursor);
-        let page: Listing<ObjectSummary> = parse_json(&send_retried(&request).await?.body)?;
-        *self = page.next.map_or(Self::End, Self::At);
-
-        let ids = page.items.iter().map(|object| ObjectId::parse(&object.id));
-        ids.collect::<Result<_, _>>()
-            .map(Some)
-            .map_err(Failure::unexpected)
-    }
 }
 
 impl Checkpoint {

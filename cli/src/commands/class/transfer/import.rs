@@ -1,25 +1,30 @@
 //! `oprc class import`: reads a batch of objects, writes them concurrently, and reports in the
 //! order of the lines.
 
+use std::cell::Cell;
 use std::collections::HashSet;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::future::ready;
+use std::path::PathBuf;
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
+use oprc_gateway::documents::ClassDocument;
+use oprc_text::Encoding;
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
 use serde::Serialize;
 
+use super::format::FileFormat;
 use super::input::{Entry, Input};
 use super::line::ObjectLines;
+use super::source::{Source, Syntax, Text};
+use super::table::{DeclaredState, Table, TableFlags};
 use super::writer::{Outcome, Writer};
 use crate::client::Client;
 use crate::commands::class::describe::read_class;
 use crate::commands::objects::parts::Batch;
-use crate::failure::{Failure, Result, cannot_read};
+use crate::failure::{Failure, Result};
 use crate::terminal::message;
 use crate::terminal::output::{self, counted};
 
@@ -31,7 +36,9 @@ const BATCH_BYTES_MAX: usize = 4 * MIB;
 
 /// `oprc class import`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  oprc class import Order orders.jsonl")]
+#[command(
+    after_help = "Examples:\n  oprc class import Order orders.jsonl\n  oprc class import Customer customers.csv --id-column email --date-order dmy"
+)]
 pub(crate) struct ImportArgs {
     /// The class
     class: ClassName,
@@ -49,6 +56,14 @@ pub(crate) struct ImportArgs {
     /// Import values that do not fit the state that the class declares
     #[arg(long)]
     force: bool,
+    /// The format; jsonl also stands for a JSON array [default: by the content and the extension]
+    #[arg(long)]
+    format: Option<FileFormat>,
+    /// The encoding of a file without a byte order mark, such as windows-1252 [default: utf-8]
+    #[arg(long)]
+    encoding: Option<Encoding>,
+    #[command(flatten)]
+    table: TableFlags,
 }
 
 /// The number of each [`Outcome`].
@@ -66,10 +81,18 @@ struct Import<'a> {
     writer: Writer<'a>,
     progress: ProgressBar,
     counts: Counts,
+    /// The first line that is not finished, once a failure has stopped the writes.
+    stopped_at: Option<u64>,
+    /// The lines whose writes the server has refused for a reason that concerns the whole class.
+    unwritten: Vec<u64>,
+    /// The lines whose writes have failed, and may still have taken effect.
+    undecided: Vec<u64>,
+    /// The last line that was sent to the server, or refused.
+    last_line: u64,
 }
 
 pub(crate) async fn run(client: &Client, args: ImportArgs) -> Result<()> {
-    let class = &args.class;
+    let class = &args.class.clone();
     let deployed = read_class(client, class).await?;
     if !deployed.trigger_fields.is_empty() && !args.fire_triggers {
         let fields = deployed.trigger_fields.join(", ");
@@ -79,19 +102,35 @@ pub(crate) async fn run(client: &Client, args: ImportArgs) -> Result<()> {
         ));
     }
 
-    let (source, progress) = open(&args.file).map_err(cannot_read(args.file.display()))?;
-    let input = Input::new(BufReader::new(progress.wrap_read(source)), args.from_line);
     let file = args.file.file_name().unwrap_or_default();
     let batch = Batch::new(&format!("import of {}", file.display()), args.force);
-    let import = Import {
+    let writer = Writer::new(client, class, &deployed, args.overwrite, batch)?;
+    let (source, progress) = open(client, args, &deployed).map_err(|failure| match failure {
+        Failure::Unsuccessful(reason, hint) => {
+            Failure::Unsuccessful(format!("{reason}; nothing was imported"), hint)
+        }
+        other => other,
+    })?;
+    let mut import = Import {
         client,
-        writer: Writer::new(client, class, &deployed, args.overwrite, batch)?,
+        writer,
         progress,
         counts: Counts::default(),
+        stopped_at: None,
+        unwritten: Vec::new(),
+        undecided: Vec::new(),
+        last_line: 0,
     };
-    let counts = import.write_all(input).await?;
+    let result = import.write_all(source).await;
+    import.progress.finish_and_clear();
 
-    client.print(&counts, &counts.text())?;
+    let counts = &import.counts;
+    client.print(counts, &counts.text())?;
+    if let Err(failure) = result {
+        // Also with `--output json`, because the counts do not name the lines.
+        message::print(&import.account());
+        return Err(failure);
+    }
     if counts.refused == 0 {
         return Ok(());
     }
@@ -101,23 +140,48 @@ pub(crate) async fn run(client: &Client, args: ImportArgs) -> Result<()> {
     ))
 }
 
-/// Opens the input. It gets a progress bar if its size is known.
-fn open(path: &Path) -> io::Result<(Box<dyn Read>, ProgressBar)> {
-    if path == Path::new("-") {
-        return Ok((Box::new(io::stdin()), output::status_line()));
-    }
-    let file = File::open(path)?;
-    let progress = output::byte_progress("importing");
-    progress.set_length(file.metadata()?.len());
-    Ok((Box::new(file), progress))
+/// Opens the input, with its progress bar. A table is checked completely.
+fn open(
+    client: &Client,
+    args: ImportArgs,
+    deployed: &ClassDocument,
+) -> Result<(Source, ProgressBar)> {
+    let text = Text::open(&args.file, args.format, args.encoding)?;
+    let input = match text.syntax {
+        Syntax::JsonLines => Input::new(text.reader, args.from_line),
+        Syntax::JsonArray => Input::of_array(text.reader, args.from_line),
+        Syntax::Table => {
+            let state =
+                DeclaredState::new(deployed.state_version, deployed.state_schema.as_deref());
+            let table = Table::open(text.reader, args.table, state, args.force, args.from_line);
+            text.progress.finish_and_clear();
+            let table = table?;
+            if let Some(line) = table.header_below_title() {
+                client.note(&format!(
+                    "note: the text above the header in line {line} is left out"
+                ));
+            }
+            let progress = output::step_progress("importing", table.rows());
+            return Ok((Source::Table(Box::new(table)), progress));
+        }
+    };
+    Ok((Source::Json(Box::new(input)), text.progress))
 }
 
 impl Import<'_> {
-    async fn write_all(mut self, mut input: Input<impl BufRead>) -> Result<Counts> {
+    async fn write_all(&mut self, mut source: Source) -> Result<()> {
         let mut batch = Vec::new();
         let mut ids = HashSet::new();
         let mut bytes = 0;
-        while let Some(entry) = input.next_object()? {
+        loop {
+            let entry = match source.next_object() {
+                Ok(Some(entry)) => entry,
+                // The lines before a fault of the input are written, so that it is clear which are.
+                end => return self.write_batch(&mut batch).await.and(end.map(drop)),
+            };
+            if matches!(source, Source::Table(_)) {
+                self.progress.inc(1);
+            }
             let object = entry.content.as_ref().ok();
             // Two lines with the same id must take effect in their order.
             let is_repeated = object.is_some_and(|object| ids.contains(&object.id));
@@ -133,22 +197,20 @@ impl Import<'_> {
                 .map_or_else(String::len, |object| object.bytes);
             batch.push(entry);
         }
-        self.write_batch(&mut batch).await?;
-        Ok(self.counts)
     }
 
-    /// Writes the objects of a batch, and leaves it empty.
+    /// Writes the objects of a batch, and leaves it empty. After a failure it starts no further
+    /// write, and waits for the running writes, so that their outcomes are known.
     async fn write_batch(&mut self, batch: &mut Vec<Entry<ObjectLines>>) -> Result<()> {
-        let Self {
-            client,
-            writer,
-            progress,
-            counts,
-        } = self;
-        let writes = batch.drain(..).map(|entry| write_entry(writer, entry));
-        let mut writes = stream::iter(writes).buffered(CONCURRENT_OBJECTS);
+        let (writer, counts, progress) = (&self.writer, &mut self.counts, &self.progress);
+        let has_failed = Cell::new(false);
+        let mut result = Ok(());
+        let entries = stream::iter(batch.drain(..)).take_while(|_| ready(!has_failed.get()));
+        let writes = entries.map(|entry| write_entry(writer, entry));
+        let mut writes = writes.buffered(CONCURRENT_OBJECTS);
         while let Some((line, outcome)) = writes.next().await {
             progress.set_message(format!("line {line}"));
+            self.last_line = line;
             match outcome {
                 Ok(Outcome::Imported) => counts.imported += 1,
                 Ok(Outcome::Unchanged) => counts.unchanged += 1,
@@ -156,16 +218,43 @@ impl Import<'_> {
                 Ok(Outcome::Refused(reason)) => {
                     counts.refused += 1;
                     let failure = Failure::operation(format!("line {line}"), reason);
-                    progress.suspend(|| message::failure(&failure, client.prints_json));
+                    progress.suspend(|| message::failure(&failure, self.client.prints_json));
                 }
                 Err(failure) => {
-                    progress.finish_and_clear();
-                    client.note(&format!("note: --from-line {line} continues this import"));
-                    return Err(failure);
+                    has_failed.set(true);
+                    self.stopped_at.get_or_insert(line);
+                    // A server that refuses the whole class has written nothing.
+                    if !failure.concerns_class() || failure.code() == "no-quorum" {
+                        self.undecided.push(line);
+                    } else {
+                        self.unwritten.push(line);
+                    }
+                    result = result.and(Err(failure));
                 }
             }
         }
-        Ok(())
+        result
+    }
+
+    /// Says which lines a failed import has written.
+    fn account(&self) -> String {
+        let mut parts = vec![match self.last_line {
+            0 => "note: nothing was written".to_owned(),
+            line => format!("note: the import stopped after the object in line {line}"),
+        }];
+        for (lines, what) in [
+            (&self.unwritten, "were not written"),
+            (&self.undecided, "may or may not be written"),
+        ] {
+            let numbers: Vec<_> = lines.iter().map(u64::to_string).collect();
+            if !numbers.is_empty() {
+                parts.push(format!("note: these lines {what}: {}", numbers.join(", ")));
+            }
+        }
+        if let Some(line) = self.stopped_at {
+            parts.push(format!("note: --from-line {line} continues this import"));
+        }
+        parts.join("\n")
     }
 }
 
@@ -186,7 +275,11 @@ async fn write_entry(writer: &Writer<'_>, entry: Entry<ObjectLines>) -> (u64, Re
 impl Counts {
     fn text(&self) -> String {
         let mut parts = vec![format!("imported {}", counted(self.imported, "object"))];
-        for (count, what) in [(self.unchanged, "already there"), (self.expired, "expired")] {
+        for (count, what) in [
+            (self.unchanged, "already there"),
+            (self.expired, "expired"),
+            (self.refused, "refused"),
+        ] {
             if count > 0 {
                 parts.push(format!("{count} {what}"));
             }

@@ -3,16 +3,17 @@
 
 use std::io::{self, BufRead, Read as _};
 
+use oprc_text::InvalidText;
 use oprc_types::catalog::IMPORT_FIELD;
 use oprc_types::id::ObjectId;
-use oprc_types::json::without_byte_order_mark;
 use oprc_types::limits::MIB;
 
+use super::json_array::Elements;
 use super::line::{Line, ObjectLines};
-use crate::failure::{Result, cannot_read};
+use crate::failure::{Failure, Result, cannot_read};
 
 /// The size of a line. It bounds the memory also for a file that has no line breaks.
-const LINE_BYTES_MAX: usize = 16 * MIB;
+pub(super) const LINE_BYTES_MAX: usize = 16 * MIB;
 
 /// What begins at a line of the input.
 pub(super) struct Entry<T> {
@@ -22,10 +23,16 @@ pub(super) struct Entry<T> {
     pub(super) content: Result<T, String>,
 }
 
-/// The input of an import.
+/// Where the JSON of each line comes from.
+enum Texts<R> {
+    /// JSON Lines, and the number of lines that were read.
+    Lines(R, u64),
+    Elements(Elements<R>),
+}
+
+/// The input of an import in JSON.
 pub(super) struct Input<R> {
-    reader: R,
-    lines_read: u64,
+    texts: Texts<R>,
     /// Lines before this one are skipped.
     first_line: u64,
     /// A line that was read, but did not continue the object before it.
@@ -33,10 +40,19 @@ pub(super) struct Input<R> {
 }
 
 impl<R: BufRead> Input<R> {
+    /// Reads JSON Lines.
     pub(super) fn new(reader: R, first_line: u64) -> Self {
+        Self::of_texts(Texts::Lines(reader, 0), first_line)
+    }
+
+    /// Reads a JSON array, each element of which counts as a line.
+    pub(super) fn of_array(reader: R, first_line: u64) -> Self {
+        Self::of_texts(Texts::Elements(Elements::new(reader)), first_line)
+    }
+
+    fn of_texts(texts: Texts<R>, first_line: u64) -> Self {
         Self {
-            reader,
-            lines_read: 0,
+            texts,
             first_line,
             unread: None,
         }
@@ -88,28 +104,46 @@ impl<R: BufRead> Input<R> {
         if self.unread.is_some() {
             return Ok(self.unread.take());
         }
-        while let Some(text) = self.next_text().map_err(cannot_read("the input"))? {
-            self.lines_read += 1;
+        while let Some((line, text)) = self.texts.next_text()? {
             let is_blank = text.len() <= LINE_BYTES_MAX && text.trim_ascii().is_empty();
-            if self.lines_read >= self.first_line && !is_blank {
-                return Ok(Some(Entry {
-                    line: self.lines_read,
-                    content: check(&text),
-                }));
+            if line >= self.first_line && !is_blank {
+                let content = check(&text);
+                return Ok(Some(Entry { line, content }));
             }
         }
         Ok(None)
     }
+}
 
-    /// Reads a line, and keeps at most one byte more than [`LINE_BYTES_MAX`].
-    fn next_text(&mut self) -> io::Result<Option<Vec<u8>>> {
+impl<R: BufRead> Texts<R> {
+    /// Reads a line with its number, and keeps at most one byte more than [`LINE_BYTES_MAX`].
+    fn next_text(&mut self) -> Result<Option<(u64, Vec<u8>)>> {
+        let (reader, lines_read) = match self {
+            Self::Lines(reader, lines_read) => (reader, lines_read),
+            Self::Elements(elements) => {
+                let element = elements.next_element()?;
+                return Ok(element.map(|(line, json)| (line, json.into_bytes())));
+            }
+        };
         let mut text = Vec::new();
-        let mut limited = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1);
-        let bytes = limited.read_until(b'\n', &mut text)?;
+        let mut limited = reader.by_ref().take(LINE_BYTES_MAX as u64 + 1);
+        let bytes = limited.read_until(b'\n', &mut text).map_err(unreadable)?;
         if bytes > LINE_BYTES_MAX && !text.ends_with(b"\n") {
-            self.reader.skip_until(b'\n')?;
+            reader.skip_until(b'\n').map_err(unreadable)?;
         }
-        Ok((bytes > 0).then_some(text))
+        *lines_read += 1;
+        Ok((bytes > 0).then_some((*lines_read, text)))
+    }
+}
+
+/// The failure for an error of the input's reader.
+pub(super) fn unreadable(error: io::Error) -> Failure {
+    match InvalidText::of(&error) {
+        Some(InvalidText { line, encoding }) => Failure::Unsuccessful(
+            format!("line {line}: the text is not valid {encoding}"),
+            "save the file as UTF-8, or name its encoding, such as --encoding windows-1252",
+        ),
+        None => cannot_read("the input")(error),
     }
 }
 
@@ -119,13 +153,19 @@ fn check(text: &[u8]) -> Result<(ObjectId, Line), String> {
             "it has more than {LINE_BYTES_MAX} bytes; split the object into parts"
         ));
     }
-    let line = Line::parse(without_byte_order_mark(text))?;
+    // Each of several joined files can begin with a byte order mark.
+    let line = Line::parse(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text))?;
+    Ok((check_line(&line)?, line))
+}
+
+/// Checks the id and the fields of a line, and returns the id. The error says what is wrong.
+pub(super) fn check_line(line: &Line) -> Result<ObjectId, String> {
     let id = ObjectId::parse(&line.id).map_err(|error| error.to_string())?;
     if line.fields.contains_key(IMPORT_FIELD) {
         return Err(format!("the field {IMPORT_FIELD} is reserved"));
     }
     line.stored_fields()?;
-    Ok((id, line))
+    Ok(id)
 }
 
 #[cfg(test)]

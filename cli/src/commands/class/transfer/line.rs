@@ -23,7 +23,7 @@ use crate::failure::{Failure, Result};
 const MEMORY_BYTES_MAX: usize = 256 * KIB;
 
 /// Values by their keys. They stay JSON text, so that numbers keep all their digits.
-type Values = BTreeMap<String, Box<RawValue>>;
+pub(super) type Values = BTreeMap<String, Box<RawValue>>;
 
 /// An object, or a part of a large one.
 #[derive(Default, Serialize, Deserialize)]
@@ -148,6 +148,8 @@ pub(super) struct ObjectLines {
     pub(super) id: ObjectId,
     pub(super) state_version: Option<u32>,
     pub(super) expires_at_ms: Option<u64>,
+    /// The values come from an export, so the server checks them leniently.
+    pub(super) was_stored: bool,
     /// The object has the [`IMPORT_FIELD`].
     pub(super) is_unfinished: bool,
     /// The number of lines.
@@ -163,6 +165,7 @@ impl ObjectLines {
             id,
             state_version: None,
             expires_at_ms: None,
+            was_stored: false,
             is_unfinished: false,
             count: 0,
             bytes: 0,
@@ -177,6 +180,8 @@ impl ObjectLines {
         self.text.write_all(&text).map_err(temporary_file)?;
 
         self.state_version = line.state_version.or(self.state_version);
+        // An export states the version of each object.
+        self.was_stored |= line.state_version.is_some();
         self.expires_at_ms = line.object_expires_at_ms.or(self.expires_at_ms);
         self.is_unfinished |= line.fields.contains_key(IMPORT_FIELD);
         self.count += 1;

@@ -1,12 +1,17 @@
-//! `oprc class export` and `oprc class import`: the objects of a class as JSON Lines.
+//! `oprc class export` and `oprc class import`: the objects of a class as JSON Lines or a table.
 //!
 //! Both use only the REST API, so a file says nothing about storage formats or partitions.
-//! `line.rs` has the format.
+//! `line.rs` has the format, and `table` converts it.
 
 pub(super) mod export;
+mod format;
 pub(super) mod import;
 mod input;
+mod json_array;
 mod left_out;
 mod line;
 mod reader;
+mod selection;
+mod source;
+mod table;
 mod writer;

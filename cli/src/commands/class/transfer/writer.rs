@@ -209,8 +209,7 @@ impl<'a> Writer<'a> {
             .state_version
             .filter(|version| *version != 1 || self.deployed.state_version > Some(1));
 
-        // An export states the version of each object.
-        let was_stored = object.state_version.is_some();
+        let was_stored = object.was_stored;
         let new_part = || {
             let mut part = Part::default();
             part.was_stored = was_stored;

@@ -1,0 +1,95 @@
+//! The text of a cell, and the apostrophe that keeps a spreadsheet from running it as a formula.
+//!
+//! A text that already has apostrophes before such a beginning gets one more. So removing one
+//! apostrophe always restores the text, and an apostrophe before any other text is kept.
+
+use std::borrow::Cow;
+
+use serde_json::value::RawValue;
+
+use super::{letters, number};
+
+/// What a formula can begin with. Some spreadsheets also accept the full-width forms.
+const FORMULA_STARTS: [char; 8] = [
+    '=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}',
+];
+/// The labels of a row of totals, as [`letters`] returns them.
+const TOTALS: [&str; 9] = [
+    "total",
+    "totals",
+    "subtotal",
+    "grandtotal",
+    "sum",
+    "summe",
+    "gesamt",
+    "gesamtergebnis",
+    "totale",
+];
+
+/// The cell for a text.
+pub(super) fn guard(text: &str) -> Cow<'_, str> {
+    guard_if(text, is_formula)
+}
+
+/// The text of a cell.
+pub(super) fn unguard(cell: &str) -> &str {
+    guarded_text(cell, is_formula).unwrap_or(cell)
+}
+
+/// The cell for an id.
+pub(super) fn guard_id(id: &str) -> Cow<'_, str> {
+    guard_if(id, is_mistakable_id)
+}
+
+/// The id in a cell, if an apostrophe says that it is meant exactly so.
+pub(super) fn guarded_id(cell: &str) -> Option<&str> {
+    guarded_text(cell, is_mistakable_id)
+}
+
+/// The cell that shows a field's value.
+pub(super) fn show(json: &RawValue) -> String {
+    let text = match json.get() {
+        "null" => String::new(),
+        json => serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()),
+    };
+    let is_unprintable = |it: char| it < ' ' && !matches!(it, '\t' | '\n' | '\r');
+    guard(&text.replace(is_unprintable, "\u{fffd}")).into_owned()
+}
+
+/// A text with the line breaks of Unix. Saving a file on Windows also changes those inside cells.
+pub(super) fn with_plain_line_breaks(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+/// Whether a cell has no value.
+pub(super) fn is_blank(cell: &str) -> bool {
+    cell.trim().is_empty()
+}
+
+/// Whether the cell in the column of ids looks like the label of a row of totals.
+pub(super) fn is_total(cell: &str) -> bool {
+    let first_word = cell.split_whitespace().next().unwrap_or_default();
+    TOTALS.contains(&letters(cell).as_str()) || letters(first_word) == "total"
+}
+
+fn guard_if(text: &str, needs_guard: fn(&str) -> bool) -> Cow<'_, str> {
+    if needs_guard(text.trim_start_matches('\'')) {
+        return format!("'{text}").into();
+    }
+    text.into()
+}
+
+fn guarded_text(cell: &str, needs_guard: fn(&str) -> bool) -> Option<&str> {
+    let text = cell.strip_prefix('\'')?;
+    needs_guard(text.trim_start_matches('\'')).then_some(text)
+}
+
+fn is_formula(text: &str) -> bool {
+    let has_start = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(FORMULA_STARTS);
+    has_start && !number::is_json(text)
+}
+
+/// Whether a spreadsheet or an import would take the id for something else.
+fn is_mistakable_id(id: &str) -> bool {
+    is_formula(id) || id.trim() != id || is_total(id) || number::is_rounded(id)
+}

@@ -229,7 +229,7 @@ fn array_is_imported_and_a_filtered_table_is_resumed() {
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Filtered", guests::counter(), "").await;
         let object = |n: u32| json!({ "id": format!("o{n}"), "fields": { "n": n, "name": "=é" } });
-        let array = serde_json::to_string_pretty(&Value::from_iter((0..5).map(object))).unwrap();
+        let array = serde_json::to_string_pretty(&[0, 1, 2, 3, 4].map(object)).unwrap();
         let cut_off = import(&server, &class, array.trim_end_matches(']'), &[]).await;
         let message = cut_off.fails(1);
         assert!(message.contains("the array has no end"), "{message}");

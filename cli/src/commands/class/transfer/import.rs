@@ -243,7 +243,7 @@ impl Import<'_> {
             line => format!("note: the import stopped after the object in line {line}"),
         }];
         for (lines, what) in [
-            (&self.unwritten, "were not written"),
+            (&self.unwritten, "were refused"),
             (&self.undecided, "may or may not be written"),
         ] {
             let numbers: Vec<_> = lines.iter().map(u64::to_string).collect();

@@ -71,7 +71,7 @@ impl Header {
     ) -> Result<Self> {
         let tops = Top::candidates(file, flags).map_err(cannot_read("a temporary file"))?;
         let id_name = flags.id_column.as_deref().unwrap_or(ID);
-        let names_ids = |row: &Row| row.cells.iter().any(|it| is_named(it, id_name));
+        let names_ids = |row: &Row| has_column(row, id_name);
         let headers = tops.iter().filter_map(|top| {
             let (above, rest) = top.rows.split_at(top.rows.iter().position(names_ids)?);
             Some((top.delimiter, above, rest.first()?))
@@ -124,7 +124,7 @@ impl Top {
             while rows.len() < TOP_ROWS
                 && let Some(mut row) = records.next_row()?
             {
-                let is_header = row.cells.iter().any(|it| is_named(it, id_name));
+                let is_header = has_column(&row, id_name);
                 if is_skipped(row.line) {
                     continue;
                 }
@@ -231,6 +231,14 @@ fn unknown(name: &str, state: &DeclaredState) -> Fault {
 
 fn name_in(header: &str) -> &str {
     cell::unguard(header.trim())
+}
+
+/// A cell such as `id;` shows that the row was split at the wrong delimiter.
+fn has_column(row: &Row, name: &str) -> bool {
+    let is_whole = |cell: &str| cell == name || !cell.bytes().any(|it| DELIMITERS.contains(&it));
+    row.cells
+        .iter()
+        .any(|it| is_named(it, name) && is_whole(it))
 }
 
 fn is_named(header: &str, wanted: &str) -> bool {

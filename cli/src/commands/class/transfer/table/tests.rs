@@ -122,7 +122,8 @@ fn assert_round_trip(lines: &[String], state: fn() -> DeclaredState) {
     for delimiter in *b",\t" {
         let table = export(lines, &state(), delimiter);
         let copies = import(&*table, "", state()).unwrap_or_else(|it| panic!("{it}\n{table}"));
-        let [copies, lines] = [&copies, lines].map(|it| it.iter().map(stored).collect::<Vec<_>>());
+        let [copies, lines] =
+            [copies.as_slice(), lines].map(|it| it.iter().map(stored).collect::<Vec<_>>());
         assert_eq!(copies, lines, "{table}");
     }
 }

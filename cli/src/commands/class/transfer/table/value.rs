@@ -126,7 +126,7 @@ pub(super) fn read_members(cell: &str) -> Result<Values, Fault> {
     if cell::is_blank(cell) {
         return Ok(Values::new());
     }
-    parse(&cell.replace(['\r', '\n'], ""))
+    parse_as_one_line(cell)
 }
 
 /// Reads the entries of a list: an array of its elements, or an object as in the JSON of an export.
@@ -134,7 +134,7 @@ pub(super) fn read_list(cell: &str) -> Result<Values, Fault> {
     if !cell.trim_start().starts_with('[') {
         return read_members(cell);
     }
-    let elements: Vec<Box<RawValue>> = parse(&cell.replace(['\r', '\n'], ""))?;
+    let elements: Vec<Box<RawValue>> = parse_as_one_line(cell)?;
     let positions = (0_usize..).map(|position| position.to_string());
     let mut entries: Values = positions.zip(elements).collect();
     if !entries.is_empty() {
@@ -160,6 +160,12 @@ pub(super) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Fault> {
         let hint = r#"write a list as ["a","b"], and a record or map as {"a":1}"#;
         Fault::of_text(text, "is not the JSON that this column needs", hint)
     })
+}
+
+/// The lines of an import have no line breaks. Valid JSON has them only between its tokens.
+fn parse_as_one_line<T: DeserializeOwned>(text: &str) -> Result<T, Fault> {
+    parse::<IgnoredAny>(text)?;
+    parse(&text.replace(['\r', '\n'], ""))
 }
 
 fn read_boolean(word: &str) -> Result<bool, Fault> {

@@ -149,6 +149,8 @@ pub enum Feature {
     /// Queries with `in`, `ids`, filters, offsets, aggregates and included objects. An event tells
     /// which indexed values its object has lost.
     QueryOperators,
+    /// The call of a method can have a precondition.
+    ConditionalCalls,
 }
 
 impl Feature {
@@ -176,6 +178,7 @@ impl Feature {
             | Self::IndexRules
             | Self::NarrowerTypes
             | Self::QueryOperators
+            | Self::ConditionalCalls
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::turn_age::TurnAge;
-use super::{ConnectionCall, Consistency};
+use super::{ConnectionCall, Consistency, Precondition};
 use crate::access::Admission;
 use crate::error::Problem;
 use crate::id::{ClassId, ClassName, IdError, MethodName, ObjectId};
@@ -42,6 +42,9 @@ pub enum Purpose {
     /// [`crate::access::CONNECT_METHOD`].
     #[prost(message, tag = "26")]
     Connection(Box<ConnectionCall>),
+    /// The method runs only if its object meets the precondition. `Feature::ConditionalCalls`.
+    #[prost(message, tag = "42")]
+    Conditional(Box<Precondition>),
 }
 
 /// A call of a method or function.
@@ -95,7 +98,7 @@ pub struct Invoke {
     #[prost(bool, tag = "13")]
     pub keyed: bool,
     /// Absent for an ordinary call.
-    #[prost(oneof = "Purpose", tags = "23, 25, 26, 27, 29")]
+    #[prost(oneof = "Purpose", tags = "23, 25, 26, 27, 29, 42")]
     pub purpose: Option<Purpose>,
     /// The callers that wait for this call, the outermost first; empty if a client made the call.
     #[prost(message, repeated, tag = "16")]

@@ -57,7 +57,10 @@ fn meets(value: &str, condition: &Condition) -> bool {
     order.is_some_and(|order| match condition.operator() {
         ConditionOperator::NotEqual => order.is_ne(),
         ConditionOperator::Equal | ConditionOperator::Prefix => order.is_eq(),
-        ConditionOperator::Has | ConditionOperator::Search => false,
+        ConditionOperator::Has
+        | ConditionOperator::HasAny
+        | ConditionOperator::In
+        | ConditionOperator::Search => false,
         ConditionOperator::Less => order.is_lt(),
         ConditionOperator::AtMost => order.is_le(),
         ConditionOperator::Greater => order.is_gt(),

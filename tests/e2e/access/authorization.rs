@@ -55,6 +55,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.get(at("/objects/o/fields/count")), "read"),
         (http.get(at("/objects")), "read"),
         (http.post(at("/query")).json(&json!({})), "read"),
+        (http.post(at("/walk")).json(&json!({})), "read"),
         (http.get(at("/work")), "read"),
         (http.get(at("/work/w")), "read"),
         (

@@ -196,6 +196,7 @@ async fn objects_and_fields(class: &Class) -> Vec<Reply> {
             .await
             .expect(200),
         object.get().await.expect(200),
+        (http.post(at("/walk")).json(&json!({})).send().await).expect(200),
         http.get(at("/objects/o?consistency=stale"))
             .send()
             .await

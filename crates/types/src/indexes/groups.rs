@@ -10,13 +10,13 @@ use bigdecimal::{BigDecimal, RoundingMode};
 use super::aggregation::{Aggregation, Column};
 use crate::catalog::Collation;
 use crate::error::{Code, Problem};
-use crate::limits::{INDEX_VALUE_BYTES_MAX, QUERY_BYTES_MAX, QUERY_ITEMS_MAX};
+use crate::limits::{QUERY_BYTES_MAX, QUERY_ITEMS_MAX, SUMMED_DIGITS_MAX};
 use crate::wire::{Aggregates, ComparedField, GroupTotals, PartialSum, SortedValue};
 
 /// Significant digits of an average, as in the decimal128 of IEEE 754.
 const AVERAGE_DIGITS: NonZeroU64 = NonZeroU64::new(34).unwrap();
 /// More than the digits of any sum of the numbers that hosts add.
-const SUM_DIGITS_MAX: usize = 3 * INDEX_VALUE_BYTES_MAX;
+const SUM_DIGITS_MAX: usize = 3 * SUMMED_DIGITS_MAX;
 
 /// The exact sum of some numbers.
 #[derive(Debug, Clone, Default)]
@@ -305,7 +305,7 @@ mod tests {
     fn sums_count_with_all_their_digits() {
         let json = r#"{"group_by": ["k"], "sum": ["n"]}"#;
         let wanted: Aggregation = serde_json::from_str(json).unwrap();
-        let mut groups = Groups::new(wanted.aggregates());
+        let mut groups = Groups::new(&wanted, &[]);
         groups.add(totals("a", 1, "1e399")).unwrap();
         assert!(groups.bytes >= 399, "{}", groups.bytes);
     }

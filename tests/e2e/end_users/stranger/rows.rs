@@ -91,6 +91,9 @@ fn reads(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("POST CLASS/query")
             .json(&json!({ "order": ["owner"], "fields": ["text"] }))
             .shows(SECRET),
+        at.rest("POST CLASS/walk")
+            .json(&json!({ "query": { "fields": ["text"] } }))
+            .shows(SECRET),
         at.rest("GET OBJECT").shows(SECRET),
         at.rest("GET OBJECT/fields").shows(SECRET),
         at.rest("GET OBJECT/fields/{key=text}").shows(SECRET),

@@ -267,8 +267,11 @@ fn calls_whose_outcomes_have_expired_are_reported_and_not_repeated() {
         let offset = later.as_millis().to_string();
         let clock = [("OPRC_TEST_CLOCK_OFFSET_MS", offset.as_str())];
         let ended = orders.each_with(&slow_fix(), &[], &clock).await;
-        assert_eq!((ended.code, counts(&ended)), (1, [0, 0, 0, 30]));
-        assert_eq!(failed_objects(&ended).len(), 30);
+        // The host can keep an outcome for longer than it must, and that call counts as called.
+        let [called, .., unknown] = counts(&ended);
+        assert_eq!((ended.code, called + unknown), (1, 30));
+        assert!(called <= before.iter().sum::<i64>().unsigned_abs());
+        assert_eq!(failed_objects(&ended).len() as u64, unknown);
         assert_eq!(orders.fixes().await, before);
     });
 }

@@ -6,10 +6,9 @@ use oprc_types::catalog::UPGRADE_METHOD;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::Purpose;
 
-use super::turn_executor::TurnExecutor;
 use crate::commit::external_write::check_precondition;
 use crate::components::class_registry::find_class;
-use crate::components::receiver_checks::{LaterCall, Receiver};
+use crate::components::receiver_checks::{LaterCall, Receiver, ReceiverChecks};
 use crate::turn::request::{MethodCall, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 
@@ -20,7 +19,7 @@ use crate::turn::snapshot::TurnSnapshot;
 /// `version-mismatch`. As RFC 9110, section 13.2.1 requires, a call that would be rejected anyway
 /// gets that error instead: `invalid` for its method or arguments, or `payload-too-large`.
 pub(super) fn check_call(
-    turns: &TurnExecutor,
+    receivers: &ReceiverChecks,
     call: &MethodCall<'_>,
     snapshot: &TurnSnapshot,
 ) -> Result<(), Problem> {
@@ -41,7 +40,6 @@ pub(super) fn check_call(
         payload: &call.invoke.payload,
         form: call.invoke.form(),
     };
-    let receivers = &turns.guests.objects.receivers;
     let catalog = snapshot.location.catalog();
     let class = find_class(&catalog, &snapshot.class)?;
     let rejection = receivers.check(class, refused).err();

@@ -76,7 +76,7 @@ async fn run_once(
         (snapshot, permission) =
             Box::pin(read_snapshot(turns, class, object, call, opened)).await?;
     }
-    precondition::check_call(turns, call, &snapshot)?;
+    precondition::check_call(&turns.guests.objects.receivers, call, &snapshot)?;
     let tag = snapshot.base();
 
     let guests = &turns.guests;

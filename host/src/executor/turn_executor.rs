@@ -500,7 +500,8 @@ impl TurnExecutor {
     ) -> RunOutcome {
         if let ResolvedBody::Method(_, call) = &body
             && !has_effects
-            && let Err(problem) = precondition::check_call(self, call, &snapshot)
+            && let Err(problem) =
+                precondition::check_call(&self.guests.objects.receivers, call, &snapshot)
         {
             return RunOutcome::of_refusal(snapshot, problem);
         }

@@ -14,7 +14,7 @@ use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
 use oprc_types::wire::{FieldWrite, QueryObjects};
 
-use super::filter::Test;
+use super::conditions::Test;
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
 use crate::records::{Head, TIME_PREFIX, parse_row_value};

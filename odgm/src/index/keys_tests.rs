@@ -10,7 +10,7 @@ use oprc_types::wire::ConditionOperator;
 use proptest::prelude::*;
 
 use super::*;
-use crate::index::filter::Test;
+use crate::index::conditions::Test;
 
 /// The prefix of an index's rows in these tests.
 const ROWS: &[u8] = &[7, 0xff];

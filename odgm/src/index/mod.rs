@@ -25,6 +25,7 @@
 
 mod aggregates;
 mod candidates;
+mod conditions;
 mod count_step;
 mod definitions;
 mod expiry_rows;

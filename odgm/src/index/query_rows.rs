@@ -21,8 +21,8 @@ use oprc_types::limits::{QUERY_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::scalar::Scalar;
 use oprc_types::wire::{ConditionOperator, ListedObject, ListedObjects, QueryObjects, Tag};
 
+use super::conditions::Test;
 use super::expiry_rows::expired_objects;
-use super::filter::Test;
 use super::keys::{
     EXPIRY_BIT, INCOMPLETE_BIT, all_with, condition_on_lists, is_about_elements,
     needs_single_value, push_field, row_key, section, value_key,

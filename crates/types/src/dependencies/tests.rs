@@ -343,9 +343,9 @@ fn full_page_depends_on_the_range_up_to_its_last_object() {
             ..QueryPage::default()
         };
         let read = of_query(&[], order, Some(&page));
-        assert_eq!(read[0].kind(), DependencyKind::Values);
+        let range = read.iter().find(|it| it.kind() == DependencyKind::Values);
         assert_eq!(
-            read[0].has_value(field.as_bytes()),
+            range.unwrap().has_value(field.as_bytes()),
             expected,
             "{order} {field}"
         );

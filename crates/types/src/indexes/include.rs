@@ -9,7 +9,6 @@ use serde_json::value::RawValue;
 
 use super::conditions_json::distinct_members;
 use super::definition::{IndexField, check_path};
-use super::{ObjectQuery, QueryOutput, QueryRequest};
 use crate::error::{Code, Problem, excerpt};
 use crate::id::ClassName;
 use crate::limits::{QUERY_INCLUDES_MAX, QUERY_ITEMS_MAX};
@@ -89,16 +88,11 @@ impl Include {
         }
     }
 
-    /// The query of [`Self::class`] that reads what these objects refer to. `is_unchecked` is that
-    /// of the query which has found them.
+    /// The distinct ids that these objects refer to.
     ///
     /// # Errors
-    /// `invalid` if they refer to more than [`QUERY_ITEMS_MAX`] objects.
-    pub fn request(
-        &self,
-        found: &[QueryMatch],
-        is_unchecked: bool,
-    ) -> Result<QueryRequest, Problem> {
+    /// `invalid` for more than [`QUERY_ITEMS_MAX`] ids.
+    pub(super) fn ids_in(&self, found: &[QueryMatch]) -> Result<Vec<String>, Problem> {
         let values = found.iter().map(|found| self.value_in(found));
         let ids = values.flat_map(|value| value.elements().chain([value]).filter_map(id_of));
         let ids: BTreeSet<_> = ids.collect();
@@ -107,15 +101,7 @@ impl Include {
             let detail = format!("{path} refers to more than {QUERY_ITEMS_MAX} objects");
             return Err(invalid(detail).hint("give the query a smaller `limit`"));
         }
-        let query = ObjectQuery {
-            ids: Some(ids.into_iter().map(Cow::into_owned).collect()),
-            fields: self.fields.clone(),
-            ..ObjectQuery::default()
-        };
-        Ok(QueryRequest {
-            is_unchecked,
-            ..QueryRequest::new(query, QueryOutput::Objects(None), false)
-        })
+        Ok(ids.into_iter().map(Cow::into_owned).collect())
     }
 
     /// Adds the result of [`Self::request`].

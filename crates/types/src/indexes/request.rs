@@ -5,7 +5,7 @@ use super::{Aggregation, Include, ObjectQuery};
 use crate::catalog::Class;
 use crate::error::Problem;
 use crate::version::{ClusterVersion, Feature};
-use crate::wire::{Condition, ConditionOperator, QueryObjects};
+use crate::wire::{Condition, ConditionOperator, QueryMatch, QueryObjects};
 
 /// A query of a client or a guest. It is not checked against a class yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +35,29 @@ pub enum QueryOutput {
     Count(u64),
     /// Totals for each group of objects.
     Aggregate(Aggregation),
+}
+
+impl Include {
+    /// The query of [`Self::class`] that reads what these objects refer to. `is_unchecked` is that
+    /// of the query which has found them.
+    ///
+    /// # Errors
+    /// `invalid` if they refer to too many objects.
+    pub fn request(
+        &self,
+        found: &[QueryMatch],
+        is_unchecked: bool,
+    ) -> Result<QueryRequest, Problem> {
+        let query = ObjectQuery {
+            ids: Some(self.ids_in(found)?),
+            fields: self.fields.clone(),
+            ..ObjectQuery::default()
+        };
+        Ok(QueryRequest {
+            is_unchecked,
+            ..QueryRequest::new(query, QueryOutput::Objects(None), false)
+        })
+    }
 }
 
 impl QueryRequest {

@@ -81,6 +81,9 @@ export function parse(text) {
 /**
  * Sends a request. `body` is a form, or becomes JSON. Returns the response, or throws an `ApiError`
  * or `NoResponse`.
+ * @param {string} method
+ * @param {string} url
+ * @param {{ body?: unknown, headers?: Record<string, string>, signal?: AbortSignal }} [options]
  */
 export async function send(method, url, { body, headers = {}, signal } = {}) {
   // Under `oprc dev`, other pages without a token are visitors.

@@ -27,14 +27,12 @@ export async function objects({ name, query, signal }) {
   };
   let rows = [];
   let source;
-  let totals;
   /** Ends the requests and walks of the view. */
   let viewing = new AbortController();
 
   const load = async () => {
     viewing.abort();
     viewing = new AbortController();
-    totals?.clear();
     const [total, walks, list] = [h("div"), h("div"), h("div")];
     const walking = Promise.withResolvers();
     const showProgress = (panel) => walking.resolve(walks.append(panel));
@@ -89,7 +87,6 @@ export async function objects({ name, query, signal }) {
   );
   const keys = [...new Set([...columnsOf(state, rows), ...indexed])];
   const add = (condition) => change({ where: [...new Set([...view.where, condition])] });
-  totals = totalsForm(keys, () => source);
   return [
     h(
       "div",
@@ -97,7 +94,7 @@ export async function objects({ name, query, signal }) {
       h("form", { onsubmit: open }, h("label", {}, label, prefix)),
       filterForm(state, keys, add),
     ),
-    totals.element,
+    totalsForm(keys, () => source),
     results,
   ];
 }

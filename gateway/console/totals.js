@@ -59,7 +59,7 @@ export async function countElement(source) {
 
 /**
  * A form that groups and sums the objects by some of the fields `keys`, and the place of its
- * result. `clear` ends the computation and removes its result.
+ * result. The result disappears when the user selects other objects.
  * @param {string[]} keys
  * @param {() => Source} selected Returns the objects that the page shows now.
  */
@@ -81,6 +81,7 @@ export function totalsForm(keys, selected) {
   const onsubmit = async (event) => {
     event.preventDefault();
     clear();
+    selected().signal.addEventListener("abort", clear);
     const signal = AbortSignal.any([selected().signal, computing.signal]);
     /** @type {Source} */
     const source = { ...selected(), signal, showProgress: (panel) => slot.append(panel) };
@@ -98,7 +99,7 @@ export function totalsForm(keys, selected) {
   );
   const summary = h("summary", {}, "Group and sum");
   const content = h("div", {}, h("div", { class: "row filters" }, form), slot);
-  return { element: h("details", { class: "totals" }, summary, content), clear };
+  return h("details", { class: "totals" }, summary, content);
 }
 
 /** @param {string[][]} options The value and the text of each option. */

@@ -129,11 +129,8 @@ impl Table {
                 continue;
             }
             // People type a space after each delimiter.
-            if is_padded(&header.cells) && is_padded(&row.cells) {
-                for cell in row.cells.iter_mut().skip(1).filter(|it| !it.is_empty()) {
-                    cell.remove(0);
-                    row.is_malformed |= cell.starts_with('"');
-                }
+            if is_padded(&header.cells) {
+                remove_padding(&mut row).map_err(|fault| fault.at(row.line))?;
             }
             return Ok(Some(row));
         }
@@ -347,6 +344,21 @@ fn is_shown(json: &RawValue, cell: &str) -> bool {
     let shown = cell::show(json);
     (cell::is_blank(&shown) && cell::is_blank(cell))
         || cell::with_plain_line_breaks(&shown) == cell::with_plain_line_breaks(cell)
+}
+
+/// Removes the space after each delimiter. A space inside quotes belongs to the value.
+fn remove_padding(row: &mut Row) -> Result<(), Fault> {
+    for (cell, is_quoted) in row.cells.iter_mut().zip(&row.is_quoted).skip(1) {
+        if *is_quoted || !cell.starts_with(' ') {
+            continue;
+        }
+        if cell.starts_with(" \"") {
+            let hint = "remove the space between each delimiter and a quote";
+            return Err(Fault::of_text(cell, "has a space before its quote", hint));
+        }
+        cell.remove(0);
+    }
+    Ok(())
 }
 
 fn is_padded(cells: &[String]) -> bool {

@@ -21,6 +21,8 @@ pub(super) struct Row {
     /// Counted from 1.
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
+    /// For each cell, whether the file has it in quotes.
+    pub(super) is_quoted: Vec<bool>,
     /// The quotes are not those of RFC 4180, or the row exceeds [`ROW_BYTES_MAX`].
     pub(super) is_malformed: bool,
 }
@@ -74,10 +76,12 @@ impl Records {
             let breaks = raw.iter().take_while(|it| b"\r\n".contains(it)).count();
             let (empty_lines, text) = raw.split_at(breaks);
             self.count_lines(empty_lines);
+            let is_quoted = quoted_cells(text, &record);
             let row = Row {
                 line: self.line,
                 cells: record.iter().map(str::to_owned).collect(),
-                is_malformed: raw.len() >= ROW_BYTES_MAX || !has_valid_quotes(text, &record),
+                is_malformed: raw.len() >= ROW_BYTES_MAX || is_quoted.is_none(),
+                is_quoted: is_quoted.unwrap_or_default(),
             };
             self.count_lines(text);
             if row.is_malformed || row.filled() > 0 {
@@ -95,18 +99,19 @@ impl Records {
     }
 }
 
-/// Whether each cell that begins with a quote also ends with one, and doubles those inside.
-fn has_valid_quotes(mut raw: &[u8], record: &StringRecord) -> bool {
-    record.iter().all(|cell| {
-        let mut length = cell.len();
-        if raw.starts_with(b"\"") {
-            let quoted = format!("\"{}\"", cell.replace('"', "\"\""));
-            if !raw.starts_with(quoted.as_bytes()) {
-                return false;
-            }
-            length = quoted.len();
-        }
-        raw = raw.get(length + 1..).unwrap_or_default();
-        true
-    })
+/// Returns for each cell whether it is in quotes. `None` if a cell that begins with a quote does
+/// not end with one, or does not double those inside.
+fn quoted_cells(mut raw: &[u8], record: &StringRecord) -> Option<Vec<bool>> {
+    let mut found = Vec::new();
+    for cell in record {
+        let is_quoted = raw.starts_with(b"\"");
+        let rest = if is_quoted {
+            raw.strip_prefix(format!("\"{}\"", cell.replace('"', "\"\"")).as_bytes())?
+        } else {
+            raw.get(cell.len()..).unwrap_or_default()
+        };
+        raw = rest.get(1..).unwrap_or_default();
+        found.push(is_quoted);
+    }
+    Some(found)
 }

@@ -372,6 +372,12 @@ fn flags_settle_numbers_times_and_columns() {
     );
     assert!(repeated_hour.unwrap_err().text().contains("twice"));
 
+    let padded = "id, name, zip\nc1,\" A, B\", 01234";
+    let expected = json!([{ "name": " A, B", "zip": "01234" }]);
+    assert_eq!(fields(padded, "", customer()), expected);
+    let refused = import("id, name\nc1, \"A, B\"", "", customer());
+    assert!(refused.unwrap_err().text().contains("space before"));
+
     let expected = json!([{ "zip": "01234", "name": "Ann" }]);
     assert_eq!(
         fields("zip, name\n01234, Ann", "--id-column zip", customer()),

@@ -129,7 +129,7 @@ pub(super) fn read_members(cell: &str) -> Result<Values, Fault> {
     parse_as_one_line(cell)
 }
 
-/// Reads the entries of a list: an array of its elements, or an object as in the JSON of an export.
+/// Reads the entries of a list: an array of its elements, or an object as in JSON Lines.
 pub(super) fn read_list(cell: &str) -> Result<Values, Fault> {
     if !cell.trim_start().starts_with('[') {
         return read_members(cell);

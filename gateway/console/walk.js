@@ -122,11 +122,10 @@ class Progress {
 export async function walk(source, label, query, cursor) {
   const progress = new Progress(label);
   source.showProgress(progress.element);
+  const ended = new AbortController();
+  const measuring = { ...source, signal: AbortSignal.any([source.signal, ended.signal]) };
   // Without the size of the class, the bar only shows that the walk is running.
-  post(source, "query", { count: true }, []).then(
-    (total) => progress.setTotal(total.count),
-    () => {},
-  );
+  measure(measuring, progress).catch(() => {});
   try {
     for (;;) {
       await progress.running();
@@ -142,7 +141,25 @@ export async function walk(source, label, query, cursor) {
       }
     }
   } finally {
+    ended.abort();
     progress.element.remove();
+  }
+}
+
+/**
+ * Counts all objects of the class for the length of the bar, by a walk that reads only their ids.
+ * @param {Source} source
+ * @param {Progress} progress
+ */
+async function measure(source, progress) {
+  /** @type {string | null} */
+  let cursor = null;
+  for (;;) {
+    await progress.running();
+    /** @type {Step} */
+    const step = await post(source, "walk", { query: { count: true }, cursor }, []);
+    if (step.next === null) return progress.setTotal(step.examined);
+    cursor = step.next;
   }
 }
 

@@ -135,12 +135,10 @@ impl Tls {
 impl TlsContent {
     fn read(files: &TlsFiles) -> Result<Self, TlsError> {
         let read = |path: &Path| {
-            oprc_text::read(path)
-                .map(String::into_bytes)
-                .map_err(|source| TlsError::Read {
-                    path: path.to_owned(),
-                    source,
-                })
+            oprc_text::read_pem(path).map_err(|source| TlsError::Read {
+                path: path.to_owned(),
+                source,
+            })
         };
         Ok(Self {
             certificate: read(&files.certificate)?,

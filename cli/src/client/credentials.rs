@@ -20,10 +20,7 @@ pub(super) fn with_certificates(
         // any.
         return Ok(builder.tls_certs_only([]));
     }
-    let read = |file: &Path| {
-        let text = oprc_text::read(file).map_err(cannot_read(file.display()));
-        text.map(String::into_bytes)
-    };
+    let read = |file: &Path| oprc_text::read_pem(file).map_err(cannot_read(file.display()));
     let invalid =
         |file: &Path| Failure::Usage(format!("{} has no valid certificate", file.display()));
     if let Some(file) = &args.ca {

@@ -25,6 +25,17 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     io::read_to_string(TextReader::new(File::open(path)?))
 }
 
+/// Returns the content of a PEM file. Only its ASCII sections count, and the comments between them
+/// can have any encoding. So the file is read in an encoding that accepts every byte.
+///
+/// # Errors
+/// The file cannot be read, or is not valid in the encoding of its byte order mark.
+pub fn read_pem(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    let any_bytes = Encoding(encoding_rs::WINDOWS_1252);
+    let text = io::read_to_string(TextReader::with_encoding(File::open(path)?, any_bytes));
+    text.map(String::into_bytes)
+}
+
 /// Returns the text in the bytes of a whole file.
 ///
 /// # Errors

@@ -136,7 +136,7 @@ impl DeclaredState {
                 && self.order_of(path).is_some_and(|order| order == "decimal");
             if !is_decimal && !types.allows(&["integer", "number"]) {
                 let detail = format!("{path} has the type {}, which has no sum", types.text());
-                return Err(invalid(detail));
+                return Err(invalid(detail).hint("add up a field with numbers or decimals"));
             }
         }
         let mut extremes = aggregates.minima.iter().chain(&aggregates.maxima);
@@ -204,8 +204,14 @@ impl DeclaredState {
         } else if condition.operator() == ConditionOperator::Prefix {
             Err(mismatch("has no prefixes").hint("use a range"))
         } else {
-            Err(mismatch(&format!("never has the {noun} {value}"))
-                .hint("pass a value of the declared type: 5 is a number, and \"5\" is a string"))
+            let hint = if compared.allows(&["string"]) {
+                format!("pass a string; in a shell, write '{field}=\"{value}\"'")
+            } else if compared.allows(&["boolean"]) {
+                "pass true or false, without quotes".to_owned()
+            } else {
+                "pass a value of the declared type; a number has no quotes or commas".to_owned()
+            };
+            Err(mismatch(&format!("never has the {noun} {value}")).hint(hint))
         }
     }
 
@@ -343,7 +349,7 @@ impl DeclaredState {
         let mut hint = format!("use one of {}", names.join(", "));
         if key == "id" {
             hint.push_str(
-                "; the id is no field: each item has it, and `ids` selects objects by it",
+                "; the id is no field: each item has it, and a JSON query selects by it with `ids`",
             );
         }
         Err(invalid(format!("the class declares no field {key:?}")).hint(hint))

@@ -103,6 +103,8 @@ pub struct TextReader<R> {
     /// The line in which the decoded text ends.
     line: u64,
     rest: Rest,
+    /// Whether reading continues after invalid bytes.
+    resumes: bool,
 }
 
 /// What follows the decoded text.
@@ -128,7 +130,15 @@ impl<R: Read> TextReader<R> {
             unread: 0..0,
             line: 1,
             rest: Rest::Undecoded,
+            resumes: false,
         }
+    }
+
+    /// Makes the reader fail once for each invalid sequence, and then continue after that sequence.
+    #[must_use]
+    pub fn resuming(mut self) -> Self {
+        self.resumes = true;
+        self
     }
 
     /// Overwrites `buffer` with the next piece of text, which can be empty.
@@ -160,6 +170,9 @@ impl<R: Read> BufRead for TextReader<R> {
                 Rest::Undecoded => self.decode_next()?,
                 Rest::End => break,
                 Rest::Invalid => {
+                    if self.resumes {
+                        self.rest = Rest::Undecoded;
+                    }
                     let invalid = InvalidText {
                         line: self.line,
                         encoding: Encoding(self.decoder.encoding()),

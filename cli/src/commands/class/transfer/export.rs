@@ -19,11 +19,12 @@ use serde::Serialize;
 use super::format::FileFormat;
 use super::left_out::LeftOut;
 use super::line::Line;
-use super::selection::Selection;
+use super::selection::{name_suffix, read_match};
 use super::table::{DeclaredState, OBJECT_BYTES_MAX, write_table};
 use crate::arguments::address::class_path;
 use crate::client::Client;
 use crate::commands::class::describe::read_class;
+use crate::commands::selection::{Selection, SelectionArgs};
 use crate::failure::{Failure, Result, cannot_create, cannot_read};
 use crate::terminal::message;
 use crate::terminal::output::counted;
@@ -48,14 +49,14 @@ pub(crate) struct ExportArgs {
     #[arg(long)]
     format: Option<FileFormat>,
     #[command(flatten)]
-    selection: Selection,
+    selection: SelectionArgs,
 }
 
 /// A running export.
 struct Export<'a> {
     client: &'a Client,
     class: &'a ClassName,
-    selection: &'a Selection,
+    selection: Selection<'a>,
     /// The delimiter and the declared state, if the export is a table.
     table: Option<(u8, DeclaredState)>,
 }
@@ -82,11 +83,15 @@ struct Summary {
 
 pub(crate) async fn run(client: &Client, args: ExportArgs) -> Result<()> {
     let class = &args.class;
-    check_class(client, class).await?;
     let path = args.file.filter(|path| path != Path::new("-"));
-    let named = path.as_deref().and_then(FileFormat::of_path);
+    let format = match (args.format, &path) {
+        (Some(stated), _) => stated,
+        (None, Some(path)) => FileFormat::of_export(path)?,
+        (None, None) => FileFormat::Jsonl,
+    };
+    check_class(client, class).await?;
     let mut table = None;
-    if let Some(delimiter) = args.format.or(named).and_then(FileFormat::delimiter) {
+    if let Some(delimiter) = format.delimiter() {
         let deployed = read_class(client, class).await?;
         let state = DeclaredState::new(deployed.state_version, deployed.state_schema.as_deref());
         table = Some((delimiter, state));
@@ -94,7 +99,7 @@ pub(crate) async fn run(client: &Client, args: ExportArgs) -> Result<()> {
     let export = Export {
         client,
         class,
-        selection: &args.selection,
+        selection: Selection::new(client, class, &args.selection),
         table,
     };
     let mut summary = match &path {
@@ -138,7 +143,7 @@ impl Export<'_> {
             )));
         }
         // The name keeps an export of another class or with other conditions from continuing it.
-        let (class, conditions) = (self.class, self.selection.name_suffix());
+        let (class, conditions) = (self.class, name_suffix(&self.selection));
         let partial = path.with_added_extension(format!("{class}{conditions}.partial"));
         let name = partial.display();
         let file = File::options()
@@ -182,16 +187,16 @@ impl Export<'_> {
 
     /// Writes the objects that follow `done`, as JSON Lines.
     async fn write_lines(&self, done: &Checkpoint, out: impl Write) -> Result<Summary> {
-        let (client, class, selection) = (self.client, self.class, self.selection);
+        let (client, class) = (self.client, self.class);
         let mut out = BufWriter::new(out);
         let mut exported = done.objects;
         let mut left_out = LeftOut::default();
         if done.objects > 0 {
             left_out.add_timers(None);
         }
-        let mut walk = selection.walk(client, class).after_id(&done.last_id);
+        let mut walk = self.selection.walk_after(&done.last_id);
         while let Some(items) = walk.next_items().await? {
-            let reads = items.iter().map(|item| selection.read(client, class, item));
+            let reads = items.iter().map(|item| read_match(&self.selection, item));
             let mut reads = stream::iter(reads).buffered(CONCURRENT_OBJECTS);
             while let Some(read) = reads.next().await {
                 let Some(object) = read? else { continue };

@@ -1,19 +1,16 @@
 //! Checks the lines of an import, and groups them into objects. An object is passed on only if all
 //! its lines are there and valid.
 
-use std::io::{self, BufRead, Read as _};
+use std::io::{BufRead, Read as _};
 
 use oprc_text::InvalidText;
 use oprc_types::catalog::IMPORT_FIELD;
 use oprc_types::id::ObjectId;
-use oprc_types::limits::MIB;
 
 use super::json_array::Elements;
-use super::line::{Line, ObjectLines};
-use crate::failure::{Failure, Result, cannot_read};
-
-/// The size of a line. It bounds the memory also for a file that has no line breaks.
-pub(super) const LINE_BYTES_MAX: usize = 16 * MIB;
+use super::line::{LINE_BYTES_MAX, Line, ObjectLines};
+use super::read_error::{ENCODING_HINT, unreadable};
+use crate::failure::Result;
 
 /// What begins at a line of the input.
 pub(super) struct Entry<T> {
@@ -104,10 +101,12 @@ impl<R: BufRead> Input<R> {
         if self.unread.is_some() {
             return Ok(self.unread.take());
         }
-        while let Some((line, text)) = self.texts.next_text()? {
-            let is_blank = text.len() <= LINE_BYTES_MAX && text.trim_ascii().is_empty();
+        while let Some(Entry { line, content }) = self.texts.next_text()? {
+            let is_blank = content
+                .as_ref()
+                .is_ok_and(|text| text.len() <= LINE_BYTES_MAX && text.trim_ascii().is_empty());
             if line >= self.first_line && !is_blank {
-                let content = check(&text);
+                let content = content.and_then(|text| check(&text));
                 return Ok(Some(Entry { line, content }));
             }
         }
@@ -117,33 +116,41 @@ impl<R: BufRead> Input<R> {
 
 impl<R: BufRead> Texts<R> {
     /// Reads a line with its number, and keeps at most one byte more than [`LINE_BYTES_MAX`].
-    fn next_text(&mut self) -> Result<Option<(u64, Vec<u8>)>> {
+    fn next_text(&mut self) -> Result<Option<Entry<Vec<u8>>>> {
         let (reader, lines_read) = match self {
             Self::Lines(reader, lines_read) => (reader, lines_read),
             Self::Elements(elements) => {
                 let element = elements.next_element()?;
-                return Ok(element.map(|(line, json)| (line, json.into_bytes())));
+                return Ok(element.map(|(line, json)| Entry {
+                    line,
+                    content: Ok(json.into_bytes()),
+                }));
             }
         };
         let mut text = Vec::new();
         let mut limited = reader.by_ref().take(LINE_BYTES_MAX as u64 + 1);
-        let bytes = limited.read_until(b'\n', &mut text).map_err(unreadable)?;
-        if bytes > LINE_BYTES_MAX && !text.ends_with(b"\n") {
-            reader.skip_until(b'\n').map_err(unreadable)?;
+        let mut outcome = limited.read_until(b'\n', &mut text);
+        if outcome.is_ok() && text.len() > LINE_BYTES_MAX && !text.ends_with(b"\n") {
+            outcome = reader.skip_until(b'\n');
         }
+        // The reader continues after invalid bytes, so they affect only their own line.
+        let mut invalid = None;
+        while let Err(error) = outcome {
+            invalid = Some(InvalidText::of(&error).ok_or_else(|| unreadable(error))?);
+            outcome = reader.skip_until(b'\n');
+        }
+        let content = match invalid {
+            Some(InvalidText { encoding, .. }) => {
+                Err(format!("the text is not valid {encoding}; {ENCODING_HINT}"))
+            }
+            None if text.is_empty() => return Ok(None),
+            None => Ok(text),
+        };
         *lines_read += 1;
-        Ok((bytes > 0).then_some((*lines_read, text)))
-    }
-}
-
-/// The failure for an error of the input's reader.
-pub(super) fn unreadable(error: io::Error) -> Failure {
-    match InvalidText::of(&error) {
-        Some(InvalidText { line, encoding }) => Failure::Unsuccessful(
-            format!("line {line}: the text is not valid {encoding}"),
-            "save the file as UTF-8, or name its encoding, such as --encoding windows-1252",
-        ),
-        None => cannot_read("the input")(error),
+        Ok(Some(Entry {
+            line: *lines_read,
+            content,
+        }))
     }
 }
 

@@ -7,8 +7,8 @@ use serde::Deserialize as _;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
 
-use super::input::{LINE_BYTES_MAX, unreadable};
-use super::line::Values;
+use super::line::{LINE_BYTES_MAX, Values};
+use super::read_error::unreadable;
 use crate::failure::{Failure, Result};
 
 /// What comes next in the input.

@@ -11,7 +11,7 @@ use oprc_gateway::documents::FieldDocument;
 use oprc_types::catalog::{IMPORT_FIELD, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::excerpt;
 use oprc_types::id::{FieldKey, ObjectId};
-use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB};
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB, MIB};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tempfile::SpooledTempFile;
@@ -19,6 +19,8 @@ use tempfile::SpooledTempFile;
 use crate::commands::objects::set::value_bytes;
 use crate::failure::{Failure, Result};
 
+/// The size of a line. It bounds the memory also for a file that has no line breaks.
+pub(super) const LINE_BYTES_MAX: usize = 16 * MIB;
 /// The lines of an object move from memory to a temporary file at this size.
 const MEMORY_BYTES_MAX: usize = 256 * KIB;
 

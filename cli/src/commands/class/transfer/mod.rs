@@ -10,6 +10,7 @@ mod input;
 mod json_array;
 mod left_out;
 mod line;
+mod read_error;
 mod reader;
 mod selection;
 mod source;

@@ -1,15 +1,16 @@
 //! Opens the file of an import, and recognizes its format.
 
 use std::fs::File;
-use std::io::{self, BufRead, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
 use indicatif::ProgressBar;
-use oprc_text::{Encoding, TextReader};
+use oprc_text::{Encoding, InvalidText, TextReader};
 
 use super::format::FileFormat;
-use super::input::{Entry, Input, unreadable};
+use super::input::{Entry, Input};
 use super::line::ObjectLines;
+use super::read_error::{PendingError, unreadable};
 use super::table::Table;
 use crate::failure::{Failure, Result, cannot_read};
 use crate::terminal::output;
@@ -74,7 +75,7 @@ impl Text {
         encoding: Option<Encoding>,
     ) -> Result<Self> {
         let bytes = progress.wrap_read(bytes);
-        let mut reader = TextReader::with_encoding(bytes, encoding.unwrap_or_default());
+        let mut reader = TextReader::with_encoding(bytes, encoding.unwrap_or_default()).resuming();
         let mut head = Vec::new();
         let read = reader.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
         if head.starts_with(b"PK\x03\x04") {
@@ -89,10 +90,19 @@ impl Text {
                 "save the file as UTF-8, or pass --encoding utf-16le or --encoding utf-16be",
             ));
         }
-        read.map_err(unreadable)?;
+        let syntax = syntax(&head, stated, named);
+        // JSON Lines reports invalid bytes with their line. An empty head does not show the format.
+        let has_lines = syntax == Syntax::JsonLines
+            && (stated.or(named).is_some() || !head.trim_ascii().is_empty());
+        let pending = match read {
+            Ok(_) => None,
+            Err(error) if has_lines && InvalidText::of(&error).is_some() => Some(error),
+            Err(error) => return Err(unreadable(error)),
+        };
+        let start = Cursor::new(head).chain(BufReader::new(PendingError(pending)));
         Ok(Self {
-            syntax: syntax(&head, stated, named),
-            reader: Box::new(Cursor::new(head).chain(reader)),
+            syntax,
+            reader: Box::new(start.chain(reader)),
             progress,
         })
     }
@@ -130,6 +140,27 @@ fn syntax(head: &[u8], stated: Option<FileFormat>, named: Option<FileFormat>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn invalid_bytes_in_json_lines_affect_only_their_line() {
+        let good = b"{\"id\":\"a\",\"fields\":{}}\n".as_slice();
+        let bad = b"{\"id\":\"\xe9t\xe9\",\"fields\":{}}\n".as_slice();
+        let bytes = [bad, good, b"\xff\n", good, b"\xe2\x82"].concat();
+        let expected = [(1, false), (2, true), (3, false), (4, true), (5, false)];
+        for (first_line, skipped) in [(1, 0), (4, 3)] {
+            let file = Cursor::new(bytes.clone());
+            let text = Text::new(file, ProgressBar::hidden(), [None; 2], None).unwrap();
+            let mut input = Input::new(text.reader, first_line);
+            let mut found = Vec::new();
+            while let Some(Entry { line, content }) = input.next_object().unwrap() {
+                found.push((line, content.is_ok()));
+                if let Err(reason) = content {
+                    assert!(reason.contains("not valid UTF-8"), "{reason}");
+                }
+            }
+            assert_eq!(found, expected[skipped..]);
+        }
+    }
 
     #[test]
     fn content_and_name_tell_the_syntax() {

@@ -2,6 +2,9 @@
 //!
 //! A text that already has apostrophes before such a beginning gets one more. So removing one
 //! apostrophe always restores the text, and an apostrophe before any other text is kept.
+//!
+//! A spreadsheet that expects another delimiter ignores the quotes around a cell, and splits it
+//! into parts. So each part gets an apostrophe by the same rule.
 
 use std::borrow::Cow;
 
@@ -13,6 +16,8 @@ use super::{letters, number};
 const FORMULA_STARTS: [char; 8] = [
     '=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}',
 ];
+/// What ends a part of a cell.
+const PART_ENDS: [char; 4] = [';', '\t', '\n', '\r'];
 /// The labels of a row of totals, as [`letters`] returns them.
 const TOTALS: [&str; 9] = [
     "total",
@@ -27,18 +32,26 @@ const TOTALS: [&str; 9] = [
 ];
 
 /// The cell for a text.
-pub(super) fn guard(text: &str) -> Cow<'_, str> {
-    guard_if(text, is_formula)
+pub(super) fn guard(text: &str) -> String {
+    guard_if(&guard_parts(text), is_formula).into_owned()
 }
 
 /// The text of a cell.
-pub(super) fn unguard(cell: &str) -> &str {
-    guarded_text(cell, is_formula).unwrap_or(cell)
+pub(super) fn unguard(cell: &str) -> String {
+    unguard_parts(guarded_text(cell, is_formula).unwrap_or(cell))
+}
+
+/// Removes the apostrophes from all parts of a cell but the first.
+pub(super) fn unguard_parts(cell: &str) -> String {
+    let mut parts = cell.split_inclusive(PART_ENDS);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    text.extend(parts.map(|part| guarded_text(part, is_formula_part).unwrap_or(part)));
+    text
 }
 
 /// The cell for an id.
-pub(super) fn guard_id(id: &str) -> Cow<'_, str> {
-    guard_if(id, is_mistakable_id)
+pub(super) fn guard_id(id: &str) -> String {
+    guard_if(&guard_parts(id), is_mistakable_id).into_owned()
 }
 
 /// The id in a cell, if an apostrophe says that it is meant exactly so.
@@ -53,7 +66,7 @@ pub(super) fn show(json: &RawValue) -> String {
         json => serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()),
     };
     let is_unprintable = |it: char| it < ' ' && !matches!(it, '\t' | '\n' | '\r');
-    guard(&text.replace(is_unprintable, "\u{fffd}")).into_owned()
+    guard(&text.replace(is_unprintable, "\u{fffd}"))
 }
 
 /// A text with the line breaks of Unix. Saving a file on Windows also changes those inside cells.
@@ -72,6 +85,13 @@ pub(super) fn is_total(cell: &str) -> bool {
     TOTALS.contains(&letters(cell).as_str()) || letters(first_word) == "total"
 }
 
+fn guard_parts(text: &str) -> String {
+    let mut parts = text.split_inclusive(PART_ENDS);
+    let mut cell = parts.next().unwrap_or_default().to_owned();
+    cell.extend(parts.map(|part| guard_if(part, is_formula_part)));
+    cell
+}
+
 fn guard_if(text: &str, needs_guard: fn(&str) -> bool) -> Cow<'_, str> {
     if needs_guard(text.trim_start_matches('\'')) {
         return format!("'{text}").into();
@@ -87,6 +107,12 @@ fn guarded_text(cell: &str, needs_guard: fn(&str) -> bool) -> Option<&str> {
 fn is_formula(text: &str) -> bool {
     let has_start = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(FORMULA_STARTS);
     has_start && !number::is_json(text)
+}
+
+/// A negative number counts too, because the spreadsheet joins the last part with the next cell.
+fn is_formula_part(part: &str) -> bool {
+    part.trim_start_matches(|it: char| it.is_whitespace() || it == '"')
+        .starts_with(FORMULA_STARTS)
 }
 
 /// Whether a spreadsheet or an import would take the id for something else.

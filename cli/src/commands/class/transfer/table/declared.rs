@@ -61,6 +61,18 @@ pub(crate) struct DeclaredState {
     pub(super) types: Option<FieldTypes>,
 }
 
+impl Content {
+    /// Whether the column is for the field with this full key.
+    pub(super) fn holds(&self, key: &str) -> bool {
+        match self {
+            Self::Field(own, _) => own == key,
+            Self::Map(name) | Self::List(name) => {
+                key.split_once('/').is_some_and(|it| it.0 == name)
+            }
+        }
+    }
+}
+
 impl DeclaredState {
     /// Reads the schema of `oprc:odgm/stored-state`.
     pub(crate) fn new(version: Option<u32>, schema: Option<&RawValue>) -> Self {

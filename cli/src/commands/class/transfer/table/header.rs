@@ -13,7 +13,8 @@ use super::declared::{Content, DeclaredState};
 use super::flags::TableFlags;
 use super::records::{Records, Row};
 use super::{
-    EXACT, FIELD_EXPIRY, Fault, ID, OBJECT_EXPIRY, RESERVED_ID, STATE_VERSION, cell, letters,
+    EXACT, FIELD_EXPIRY, Fault, ID, OBJECT_EXPIRY, OTHER_FIELDS, RESERVED_ID, STATE_VERSION, cell,
+    letters,
 };
 use crate::failure::{Failure, Result, cannot_read};
 
@@ -29,6 +30,7 @@ pub(super) enum Role {
     ObjectExpiry,
     FieldExpiry,
     Exact,
+    OtherFields,
     /// The column has no name, so its cells must be blank.
     Unnamed,
     Skipped,
@@ -101,6 +103,64 @@ impl Header {
     pub(super) fn position(&self, role: &Role) -> Option<usize> {
         self.columns.iter().position(|it| it.role == *role)
     }
+
+    /// Whether the import reads a column for the field with this full key.
+    pub(super) fn has_column_for(&self, key: &str) -> bool {
+        self.columns
+            .iter()
+            .any(|it| matches!(&it.role, Role::Values(content) if content.holds(key)))
+    }
+
+    /// Whether a row repeats this header in any spelling, as in joined files.
+    ///
+    /// # Errors
+    /// The row is a header with other columns, or with another order.
+    pub(super) fn is_repeated(&self, row: &Row, state: &DeclaredState) -> Result<bool, Fault> {
+        let id_name = self.columns[self.id].name.as_str();
+        let id_letters = letters(id_name);
+        // The first comparison is cheap, and ends early for almost all cells.
+        let names_ids = |cell: &String| {
+            let kept = cell.chars().filter(|it| it.is_alphanumeric());
+            kept.flat_map(char::to_lowercase).eq(id_letters.chars()) && is_named(cell, id_name)
+        };
+        let Some(id) = row.cells.iter().position(names_ids) else {
+            return Ok(false);
+        };
+        let cell_at = |at: usize| row.cells.get(at).map_or("", String::as_str);
+        let begins_file = cell_at(0).starts_with('\u{feff}');
+        let version = self.position(&Role::StateVersion).map(cell_at);
+        let is_exported = version.is_some_and(|it| it.parse::<u32>().is_ok());
+        if row.is_malformed || is_exported || (row.filled() == 1 && !begins_file) {
+            return Ok(false);
+        }
+
+        let names = || self.columns.iter().map(|it| it.name.as_str());
+        let is_in_place = |at: usize| {
+            let own = self.columns.get(at).map_or("", |it| it.name.as_str());
+            let found = name_in(cell_at(at).trim_start_matches('\u{feff}'));
+            // Two columns can differ only in their spelling.
+            found == own || (is_named(&found, own) && !names().any(|name| name == found))
+        };
+        if (0..row.cells.len().max(self.columns.len())).all(is_in_place) {
+            return Ok(true);
+        }
+
+        let others = (0..row.cells.len()).filter(|at| *at != id).map(cell_at);
+        let known = others
+            .filter(|it| !cell::is_blank(it))
+            .filter(|it| names().chain(state.keys()).any(|name| is_named(it, name)))
+            .count();
+        if begins_file || known + 1 == row.filled() || (id == self.id && known > 0) {
+            let predicate = format!(
+                "is a header that differs from the one in line {}",
+                self.line
+            );
+            let hint = "import each file separately, or give all files the same columns in the \
+                        same order";
+            return Err(Fault::of_text(&row.cells.join(", "), &predicate, hint));
+        }
+        Ok(false)
+    }
 }
 
 impl Top {
@@ -170,7 +230,9 @@ fn columns(
     if row.is_malformed {
         return Err(malformed());
     }
-    let names: Vec<_> = row.cells.iter().map(|it| name_in(it)).collect();
+    let texts: Vec<_> = row.cells.iter().map(|it| name_in(it)).collect();
+    let names: Vec<_> = texts.iter().map(String::as_str).collect();
+    let skipped = skipped_positions(&names, &flags.skip_column)?;
     let twice = |one: &str, other: &str| {
         let reason = format!("the columns {one:?} and {other:?} are for the same value");
         Fault::new(reason, "remove or rename one of the two columns")
@@ -186,13 +248,14 @@ fn columns(
     let mut columns: Vec<Column> = Vec::new();
     for (position, name) in names.into_iter().enumerate() {
         let role = match name {
-            _ if flags.skip_column.iter().any(|it| is_named(name, it)) => Role::Skipped,
+            _ if skipped.contains(&position) => Role::Skipped,
             "" => Role::Unnamed,
             RESERVED_ID => Role::Skipped,
             STATE_VERSION => Role::StateVersion,
             OBJECT_EXPIRY => Role::ObjectExpiry,
             FIELD_EXPIRY => Role::FieldExpiry,
             EXACT => Role::Exact,
+            OTHER_FIELDS => Role::OtherFields,
             _ if position == id && state.is_open && is_named(name, ID) => Role::Skipped,
             _ => match state.content_of(name) {
                 Some(content) => Role::Values(content),
@@ -208,6 +271,27 @@ fn columns(
         columns.push(Column { name, role });
     }
     Ok((id, columns))
+}
+
+/// The columns that `--skip-column` names. An exact name selects no other spelling.
+fn skipped_positions(names: &[&str], skipped: &[String]) -> Result<Vec<usize>, Fault> {
+    let mut positions = Vec::new();
+    for wanted in skipped {
+        let is_exact = names.contains(&wanted.as_str());
+        let is_meant = |at: &usize| {
+            names[*at] == wanted.as_str() || (!is_exact && is_named(names[*at], wanted))
+        };
+        let before = positions.len();
+        positions.extend((0..names.len()).filter(is_meant));
+        if positions.len() == before {
+            let reason = format!(
+                "no column has the name {wanted:?}; found {:?}",
+                excerpt(&names.join(", "))
+            );
+            return Err(Fault::new(reason, "correct the name after --skip-column"));
+        }
+    }
+    Ok(positions)
 }
 
 /// The fault of a row that [`Row::is_malformed`].
@@ -229,7 +313,7 @@ fn unknown(name: &str, state: &DeclaredState) -> Fault {
     )
 }
 
-fn name_in(header: &str) -> &str {
+fn name_in(header: &str) -> String {
     cell::unguard(header.trim())
 }
 

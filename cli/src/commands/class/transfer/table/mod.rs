@@ -6,12 +6,14 @@
 //! A cell shows its value as people expect it, so it cannot identify every value: an empty cell can
 //! be null, the empty string or a missing field. The writer therefore reads each cell back, and
 //! puts each value that would differ into the column [`EXACT`]. The reader takes a value from there
-//! as long as its cell is unchanged.
+//! as long as its cell is unchanged. Fields without a column are in [`OTHER_FIELDS`], so a value
+//! in [`EXACT`] without a column shows that the user has removed that column.
 
 mod cell;
 mod declared;
 mod flags;
 mod header;
+mod notation;
 mod number;
 mod read;
 mod records;
@@ -39,8 +41,10 @@ const STATE_VERSION: &str = "$state_version";
 const OBJECT_EXPIRY: &str = "$object_expires_at";
 /// The column of the fields' expiry times: a JSON object of Unix milliseconds.
 const FIELD_EXPIRY: &str = "$expires_at_ms";
-/// The column of the values that no other cell identifies: a JSON object, by the fields' full keys.
+/// The column of the values that their cells do not identify: a JSON object, by full keys.
 const EXACT: &str = "$exact";
+/// The column of the fields that have no column of their own, in the same form as [`EXACT`].
+const OTHER_FIELDS: &str = "$other_fields";
 
 /// Why a table cannot be imported.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use serde::de::IgnoredAny;
 
 use super::Fault;
 use super::flags::DecimalMark;
-use super::value::Notation;
+use super::notation::Notation;
 
 /// What separates groups of thousands, apart from the mark that is not the decimal mark.
 const GROUP_SEPARATORS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '\u{2019}'];
@@ -18,7 +18,8 @@ pub(super) fn read(text: &str, notation: &Notation) -> Result<String, Fault> {
         (_, None, None) => Err(Fault::of_text(
             text,
             "is not a number",
-            "write the number without a unit, or leave the cell empty",
+            "write the number without a unit, and with a minus sign if it is negative; or leave \
+             the cell empty",
         )),
         (Some(DecimalMark::Point), Some(json), _)
         | (Some(DecimalMark::Comma), _, Some(json))

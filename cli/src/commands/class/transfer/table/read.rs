@@ -17,11 +17,12 @@ use tempfile::NamedTempFile;
 use super::declared::{Content, DeclaredState, Kind};
 use super::flags::{DecimalMark, TableFlags};
 use super::header::{Header, Role, malformed};
+use super::notation::Notation;
 use super::records::{Records, Row};
-use super::value::{self, Notation};
-use super::{Fault, cell, number, time};
-use crate::commands::class::transfer::input::{Entry, check_line, unreadable};
+use super::{Fault, cell, number, time, value};
+use crate::commands::class::transfer::input::{Entry, check_line};
 use crate::commands::class::transfer::line::{Line, ObjectLines, Values};
+use crate::commands::class::transfer::read_error::unreadable;
 use crate::failure::{Result, cannot_create, cannot_read};
 
 const TEMPORARY: &str = "a temporary file";
@@ -123,9 +124,13 @@ impl Table {
     fn next_row(&mut self) -> Result<Option<Row>> {
         let header = &self.header;
         while let Some(mut row) = self.records.next_row().map_err(cannot_read(TEMPORARY))? {
-            let is_header =
-                row.line <= header.line || (row.cells == header.cells && row.filled() > 1);
-            if is_header || self.skipped_lines.contains(&row.line) {
+            let line = row.line;
+            if line <= header.line
+                || self.skipped_lines.contains(&line)
+                || header
+                    .is_repeated(&row, &self.state)
+                    .map_err(|fault| fault.at(line))?
+            {
                 continue;
             }
             // People type a space after each delimiter.
@@ -141,12 +146,14 @@ impl Table {
     /// without a declared type that hold text. So `10115` is a string in a column with `01234`.
     fn survey(&mut self) -> Result<()> {
         let mut mark = None;
+        let mut has_point = false;
         let mut width = None;
         while let Some(row) = self.next_row()? {
             self.is_even &= *width.get_or_insert(row.cells.len()) == row.cells.len();
             let notation = &mut self.notation;
             for (column, cell) in self.header.columns.iter_mut().zip(&row.cells) {
-                let word = cell::unguard(cell).trim();
+                let text = cell::unguard(cell);
+                let word = text.trim();
                 let Role::Values(Content::Field(_, kind)) = &mut column.role else {
                     continue;
                 };
@@ -158,7 +165,9 @@ impl Table {
                     // The writer of an export relies on each cell being read by itself.
                     _ if notation.is_export => {}
                     Kind::Integer | Kind::Number | Kind::DecimalText => {
-                        mark = mark.or_else(|| number::evident_mark(word));
+                        let evident = number::evident_mark(word);
+                        has_point |= evident == Some(DecimalMark::Point);
+                        mark = mark.or(evident);
                     }
                     Kind::Any if value::is_text(word, notation) => *kind = Kind::Text,
                     _ => {}
@@ -167,8 +176,9 @@ impl Table {
         }
 
         // Where commas separate the cells, one decimal comma does not make `1.234` an integer.
+        // In a file with both marks the first one applies, so the check refuses the other.
         let expects_point = self.notation.is_export || self.header.delimiter == b',';
-        let is_surprising = expects_point && mark == Some(DecimalMark::Comma);
+        let is_surprising = expects_point && mark == Some(DecimalMark::Comma) && !has_point;
         self.notation.prefers_point = expects_point && !is_surprising;
         self.notation.decimal = self.notation.decimal.or(mark.filter(|_| !is_surprising));
         Ok(())
@@ -193,15 +203,20 @@ impl Table {
     fn convert(&self, row: &Row) -> Result<(ObjectId, Line), Fault> {
         self.check_shape(row)?;
         let mut line = Line {
-            id: self.id_of(row)?,
+            id: cell::unguard_parts(&self.id_of(row)?),
             state_version: self.state.version,
             ..Line::default()
         };
         // The reserved columns come first, because they say how the other cells are read.
         let cells = || self.header.columns.iter().zip(&row.cells);
         for (column, cell) in cells().filter(|(_, cell)| !cell::is_blank(cell)) {
-            read_reserved(&column.role, cell, &mut line)
+            read_reserved(&self.header, &column.role, cell, &mut line)
                 .map_err(|it| it.in_column(&column.name))?;
+        }
+        // A column that is skipped or deleted takes the expiry times of its fields with it.
+        if self.notation.is_export {
+            line.expires_at_ms
+                .retain(|key, _| line.fields.contains_key(key) || self.header.has_column_for(key));
         }
         for (column, cell) in cells() {
             if let Role::Values(content) = &column.role {
@@ -277,15 +292,21 @@ impl Table {
                 if line.fields.get(key).is_some_and(|it| is_shown(it, cell)) {
                     return Ok(());
                 }
-                line.fields.remove(key);
+                // An edit does not turn a string into a number.
+                let exact = line.fields.remove(key);
+                let was_text = exact.is_some_and(|it| it.get().starts_with('"'));
+                let kind = match kind {
+                    Kind::Any if was_text => &Kind::Text,
+                    other => other,
+                };
                 if let Some(json) = value::read(cell, kind, &self.notation)? {
                     self.check_type(key, &json, line.state_version)?;
                     line.fields.insert(key.clone(), json);
                 }
                 return Ok(());
             }
-            Content::Map(name) => (name, value::read_members(cell)?),
-            Content::List(name) => (name, value::read_list(cell)?),
+            Content::Map(name) => (name, value::read_members(&cell::unguard(cell))?),
+            Content::List(name) => (name, value::read_list(&cell::unguard(cell))?),
         };
         for (entry, json) in &entries {
             self.check_type(&format!("{name}/{entry}"), json, line.state_version)?;
@@ -317,7 +338,7 @@ impl Table {
 }
 
 /// Reads a cell that is not blank, unless it holds the values of fields.
-fn read_reserved(role: &Role, cell: &str, line: &mut Line) -> Result<(), Fault> {
+fn read_reserved(header: &Header, role: &Role, cell: &str, line: &mut Line) -> Result<(), Fault> {
     let invalid = |what: &str| Fault::of_text(cell, &format!("is not {what}"), SKIP_HINT);
     match role {
         Role::Values(_) | Role::Skipped => {}
@@ -333,8 +354,17 @@ fn read_reserved(role: &Role, cell: &str, line: &mut Line) -> Result<(), Fault> 
             let at_ms = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
             line.object_expires_at_ms = Some(at_ms.ok_or_else(|| invalid("a time in RFC 3339"))?);
         }
-        Role::FieldExpiry => line.expires_at_ms = value::parse(cell)?,
-        Role::Exact => line.fields = value::read_members(cell)?,
+        Role::FieldExpiry => line.expires_at_ms = value::parse(&cell::unguard(cell))?,
+        Role::Exact => {
+            let mut values = value::read_members(&cell::unguard(cell))?;
+            // The user has skipped or deleted the columns of the other values.
+            values.retain(|key, _| header.has_column_for(key));
+            line.fields.extend(values);
+        }
+        Role::OtherFields => {
+            let values = value::read_members(&cell::unguard(cell))?;
+            line.fields.extend(values);
+        }
     }
     Ok(())
 }

@@ -275,6 +275,14 @@ fn unclear_sample_is_refused_with_its_line_and_cause() {
             ["line 3", "another decimal mark", "--decimal"],
         ),
         (
+            column(3, ["12,50", "1,234.5", ""]),
+            ["line 3", "another decimal mark", "--decimal"],
+        ),
+        (
+            column(3, ["(12.50)", "", ""]),
+            ["line 2", "(12.50)", "minus sign"],
+        ),
+        (
             column(3, ["12%", "", ""]),
             ["line 2", "12%", "not a number"],
         ),
@@ -518,6 +526,76 @@ fn edited_cell_takes_precedence_over_the_exact_value() {
         fields(&edited, "", undeclared()),
         json!([{ "name": "Ann", "zip": "" }])
     );
+}
+
+#[test]
+fn repeated_header_is_skipped_in_any_spelling() {
+    for header in ["\u{feff}id,name", "\u{feff}\"id\",\"name\"", "ID, Name,"] {
+        let text = format!("id,name\na,Ann\n{header}\nID,Idaho\nb,id");
+        let expected = json!([{ "name": "Ann" }, { "name": "Idaho" }, { "name": "id" }]);
+        assert_eq!(fields(&text, "", undeclared()), expected, "{header}");
+    }
+    assert_round_trip(&[line("id", r#""name":"name""#)], undeclared);
+}
+
+#[test]
+fn header_with_other_columns_is_refused() {
+    for header in [
+        "id,city,name",
+        "Name,ID,City",
+        "id,name,zip",
+        "id,name",
+        "\u{feff}id,x,y",
+    ] {
+        let text = format!("id,name,city\na,Ann,Rome\n{header}\nb,Oslo,Bob");
+        let message = import(text, "", undeclared()).unwrap_err().text();
+        assert!(
+            message.contains("line 3") && message.contains("header that differs"),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn edited_string_stays_a_string() {
+    let table = export(&[line("a", r#""n":1,"zip":"10115""#)], &undeclared(), b',');
+    let edited = table.replace("\na,1,10115,", "\na,2,10117,");
+    let expected = json!([{ "n": 2, "zip": "10117" }]);
+    assert_eq!(fields(&edited, "", undeclared()), expected);
+}
+
+#[test]
+fn skipped_or_deleted_column_is_not_imported() {
+    let object = json!({ "id": "a", "state_version": 1,
+        "fields": { "$own": 1, "name": "", "zip": "10115" },
+        "expires_at_ms": { "zip": 1_800_000_000_001_u64 } });
+    let table = export(&[object.to_string() + "\n"], &undeclared(), b',');
+    let expected = json!([{ "$own": 1, "name": "" }]);
+    assert_eq!(fields(&table, "--skip-column zip", undeclared()), expected);
+    let deleted = table.replace(",zip,", ",").replace(",10115,", ",");
+    assert_eq!(fields(&deleted, "", undeclared()), expected);
+
+    let refused = import(table, "--skip-column plz", undeclared());
+    assert!(refused.unwrap_err().text().contains("plz"));
+}
+
+#[test]
+fn formula_after_another_delimiter_stays_text() {
+    let object = json!({ "id": "a;=1", "state_version": 1,
+        "fields": { "h;=1": "x;=1+1;y", "list": ["x;=1"],
+            "text": "x\t=1\r\n=2;'=3;\"=4", "$own": "x;=1" },
+        "collections": { "stock": { "k;=1": 1 } },
+        "expires_at_ms": { "h;=1": 1_800_000_000_001_u64 } });
+    let lines = [object.to_string() + "\n"];
+    let table = export(&lines, &undeclared(), b',');
+    assert!(table.contains("x;'=1+1;y"), "{table}");
+    let mut parts = table.split([';', '\t', '\n', '\r']);
+    assert!(
+        !parts.any(|it| it.trim_start_matches('"').starts_with('=')),
+        "{table}"
+    );
+    assert_round_trip(&lines, undeclared);
+    assert_round_trip(&lines, every_type);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use jiff::tz::Offset;
 use super::Fault;
 use super::declared::OffsetRule;
 use super::flags::DateOrder;
-use super::value::Notation;
+use super::notation::Notation;
 
 /// Dates that have only one meaning. The full name of a month comes before its abbreviation, which
 /// would match a prefix.

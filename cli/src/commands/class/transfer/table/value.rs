@@ -1,12 +1,11 @@
 //! Converts a cell to the JSON of a field, or to the entries of a collection.
 
-use jiff::tz::TimeZone;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::declared::Kind;
-use super::flags::{DateOrder, DecimalMark};
+use super::notation::Notation;
 use super::{Fault, cell, letters, number, time};
 use crate::commands::class::transfer::json_array::compact;
 use crate::commands::class::transfer::line::Values;
@@ -33,29 +32,6 @@ const FALSE_WORDS: [&str; 11] = [
 /// The entry of a list with its first position, and the position after its last element.
 const BOUNDS: &str = "bounds";
 
-/// How a table spells its values, as far as the flags and its cells tell.
-#[derive(Default)]
-pub(super) struct Notation {
-    pub(super) decimal: Option<DecimalMark>,
-    /// Without a known decimal mark, `1.234` has a fraction.
-    pub(super) prefers_point: bool,
-    pub(super) date_order: Option<DateOrder>,
-    pub(super) time_zone: Option<TimeZone>,
-    /// The table has the column of state versions, so an export has written it.
-    pub(super) is_export: bool,
-}
-
-impl Notation {
-    /// How an import without flags reads an export.
-    pub(super) fn of_export() -> Self {
-        Self {
-            prefers_point: true,
-            is_export: true,
-            ..Self::default()
-        }
-    }
-}
-
 /// Returns the JSON of a cell; `None` if the cell is blank.
 pub(super) fn read(
     cell: &str,
@@ -65,7 +41,8 @@ pub(super) fn read(
     if cell::is_blank(cell) {
         return Ok(None);
     }
-    let text = cell::unguard(cell);
+    let unguarded = cell::unguard(cell);
+    let text = unguarded.as_str();
     let word = text.trim();
     refuse_rounded(word)?;
     let string = |text: &str| Value::from(cell::with_plain_line_breaks(text)).to_string();

@@ -10,15 +10,18 @@ use oprc_types::limits::MIB;
 use serde::Serialize;
 
 use super::declared::{Content, DeclaredState};
-use super::value::{self, Notation};
-use super::{EXACT, FIELD_EXPIRY, ID, OBJECT_EXPIRY, RESERVED_ID, STATE_VERSION, cell, letters};
+use super::notation::Notation;
+use super::{
+    EXACT, FIELD_EXPIRY, ID, OBJECT_EXPIRY, OTHER_FIELDS, RESERVED_ID, STATE_VERSION, cell,
+    letters, value,
+};
 use crate::commands::class::transfer::line::{Line, Values};
 use crate::terminal::output::counted;
 
 /// The size of an object's lines. Even with doubled quotes and repeated values, an import accepts
 /// the row.
 pub(crate) const OBJECT_BYTES_MAX: usize = 8 * MIB;
-/// The columns for fields that the class does not declare. Further fields are in [`EXACT`].
+/// The columns for fields that the class does not declare. The rest is in [`OTHER_FIELDS`].
 const UNDECLARED_COLUMNS_MAX: usize = 1_000;
 /// Excel cuts a cell after this number of UTF-16 code units.
 const SPREADSHEET_CELL_MAX: usize = 32_767;
@@ -32,7 +35,8 @@ struct Layout<'s> {
     columns: Vec<(String, Content)>,
     has_object_expiry: bool,
     has_field_expiry: bool,
-    has_exact: bool,
+    /// Whether the table has the columns [`EXACT`] and [`OTHER_FIELDS`].
+    has_remainder: [bool; 2],
 }
 
 /// Writes the objects in `lines` as a table, and returns warnings for the user.
@@ -65,7 +69,7 @@ pub(crate) fn write_table(
     if outdated > 0 {
         warnings.push(format!(
             "warning: the table has {} with another state version, whose values are in the column \
-             {EXACT}\nhint: run `oprc class upgrade`, and export again",
+             {EXACT} or {OTHER_FIELDS}\nhint: run `oprc class upgrade`, and export again",
             counted(outdated, "object")
         ));
     }
@@ -95,7 +99,7 @@ impl<'s> Layout<'s> {
             columns: state.keys().filter_map(column).collect(),
             has_object_expiry: false,
             has_field_expiry: false,
-            has_exact: false,
+            has_remainder: [false; 2],
         };
         let declared_max = layout.columns.len();
         let mut known: BTreeSet<_> = state.keys().map(str::to_owned).collect();
@@ -115,7 +119,10 @@ impl<'s> Layout<'s> {
             }
             layout.has_object_expiry |= object.object_expires_at_ms.is_some();
             layout.has_field_expiry |= !object.expires_at_ms.is_empty();
-            layout.has_exact = layout.has_exact || !layout.cells(object)?.1.is_empty();
+            let (_, remainder) = layout.cells(object)?;
+            for (is_needed, values) in layout.has_remainder.iter_mut().zip(remainder) {
+                *is_needed |= !values.is_empty();
+            }
         }
         layout.columns[declared_max..].sort_by(|one, other| one.0.cmp(&other.0));
         Ok(layout)
@@ -125,16 +132,18 @@ impl<'s> Layout<'s> {
         let names = || self.columns.iter().map(|(name, _)| name);
         let is_taken = names().any(|name| letters(name) == ID);
         let mut header = vec![if is_taken { RESERVED_ID } else { ID }.to_owned()];
-        header.extend(names().map(|name| cell::guard(name).into_owned()));
+        header.extend(names().map(|name| cell::guard(name)));
         header.push(STATE_VERSION.to_owned());
         header.extend(self.has_object_expiry.then(|| OBJECT_EXPIRY.to_owned()));
         header.extend(self.has_field_expiry.then(|| FIELD_EXPIRY.to_owned()));
-        header.extend(self.has_exact.then(|| EXACT.to_owned()));
+        for (name, is_needed) in [EXACT, OTHER_FIELDS].into_iter().zip(self.has_remainder) {
+            header.extend(is_needed.then(|| name.to_owned()));
+        }
         header
     }
 
     fn row(&self, object: Line) -> io::Result<Vec<String>> {
-        let mut row = vec![cell::guard_id(&object.id).into_owned()];
+        let mut row = vec![cell::guard_id(&object.id)];
         let mut reserved = vec![object.state_version.unwrap_or(1).to_string()];
         if self.has_object_expiry {
             let time = object.object_expires_at_ms.map(time_text).transpose()?;
@@ -143,16 +152,19 @@ impl<'s> Layout<'s> {
         if self.has_field_expiry {
             reserved.push(json_cell(&object.expires_at_ms)?);
         }
-        let (cells, exact) = self.cells(object)?;
-        if self.has_exact {
-            reserved.push(json_cell(&exact)?);
+        let (cells, remainder) = self.cells(object)?;
+        for (values, is_needed) in remainder.iter().zip(self.has_remainder) {
+            if is_needed {
+                reserved.push(json_cell(values)?);
+            }
         }
         row.extend(cells.into_iter().chain(reserved));
         Ok(row)
     }
 
-    /// Returns the cells of the values, and the values that an import would not get from them.
-    fn cells(&self, mut object: Line) -> io::Result<(Vec<String>, Values)> {
+    /// Returns the cells of the values, and the values that an import would not get from them:
+    /// those of [`EXACT`], and those of [`OTHER_FIELDS`].
+    fn cells(&self, mut object: Line) -> io::Result<(Vec<String>, [Values; 2])> {
         let notation = Notation::of_export();
         // The declared types are not those of an outdated object.
         let is_typed = !self.is_outdated(&object);
@@ -183,12 +195,15 @@ impl<'s> Layout<'s> {
             });
         }
 
-        let mut exact = object.fields;
+        let mut remainder = object.fields;
         for (name, entries) in object.collections {
             let with_full_key = |(entry, json)| (format!("{name}/{entry}"), json);
-            exact.extend(entries.into_iter().map(with_full_key));
+            remainder.extend(entries.into_iter().map(with_full_key));
         }
-        Ok((cells, exact))
+        let (exact, others): (Values, Values) = remainder
+            .into_iter()
+            .partition(|(key, _)| self.columns.iter().any(|it| it.1.holds(key)));
+        Ok((cells, [exact, others]))
     }
 
     fn is_outdated(&self, object: &Line) -> bool {
@@ -228,7 +243,11 @@ fn next_object(lines: &mut impl BufRead) -> io::Result<Option<Line>> {
 /// The cell of a map or list, which is blank for an empty map.
 fn json_cell(value: &impl Serialize) -> io::Result<String> {
     let json = serde_json::to_string(value)?;
-    Ok(if json == "{}" { String::new() } else { json })
+    Ok(if json == "{}" {
+        String::new()
+    } else {
+        cell::guard(&json)
+    })
 }
 
 /// A spreadsheet would round the 13 digits of Unix milliseconds.

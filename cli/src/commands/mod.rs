@@ -11,6 +11,7 @@ pub(crate) mod key;
 pub(crate) mod new;
 pub(crate) mod objects;
 mod project_classes;
+mod selection;
 pub(crate) mod test_server;
 pub(crate) mod update_sdk;
 pub(crate) mod work;

@@ -22,7 +22,10 @@ struct Orders {
 
 impl Orders {
     async fn create(server: Server, size: usize) -> Self {
-        let manifest = "readonly = [\"read\"]";
+        Self::create_with(server, size, "readonly = [\"read\"]").await
+    }
+
+    async fn create_with(server: Server, size: usize, manifest: &str) -> Self {
         let class = Class::deploy(&server, "Order", guests::scripted(), manifest).await;
         let fields = json!({ "status": "open", "fixes": 0, "total": 1 });
         for number in 0..size {
@@ -231,6 +234,29 @@ fn failed_call_with_a_committed_nested_call_is_not_repeated() {
         let forgotten = orders.each(&steps, &["--forget"]).await.json();
         assert_eq!(forgotten, json!({ "forgotten": true }));
         assert!(!orders.has_record());
+    });
+}
+
+#[test]
+fn call_that_commits_after_its_timeout_is_not_repeated() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let logs = Class::deploy(&server, "Log", guests::scripted(), "").await;
+        let log = logs.object("log");
+        let orders = Orders::create_with(server, 1, "limits.wall_ms = 1000").await;
+        let nested = steps::call(&log, &[fix(), steps::sleep(600)]);
+        let steps = [fix(), nested, steps::sleep(600)];
+
+        let ended = counts(&orders.each(&steps, &[]).await);
+        if ended == [1, 0, 0, 0] {
+            assert_eq!(orders.fixes().await, [1]);
+            assert_eq!(log.fields().await["fixes"], 1);
+        } else {
+            // On a busy machine, the replays can time out too.
+            assert_eq!(ended, [0, 0, 0, 1]);
+            assert_eq!(counts(&orders.each(&steps, &[]).await), ended);
+            assert!(orders.fixes().await[0] <= 1);
+        }
     });
 }
 

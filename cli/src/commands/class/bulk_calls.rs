@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
 use oprc_types::id::ClassName;
 use oprc_types::invocation_id::split_invocation_id;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::arguments::address::class_path;
@@ -23,6 +24,10 @@ use crate::terminal::message;
 pub(super) const CONCURRENT_OBJECTS: u16 = 8;
 /// How long a request is repeated while the server restarts, elects a leader or is overloaded.
 pub(super) const RETRY_TIME: Duration = Duration::from_mins(1);
+/// How long after a `call-timeout` further attempts begin. It is short, because each object of a
+/// run can need this time.
+const TIMEOUT_RETRY_TIME: Duration = Duration::from_secs(3);
+const TIMEOUT_RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The object that checks name. It need not exist, and no check creates or changes it.
 pub(super) const CHECKED_ID: &str = "oprc-check";
 
@@ -116,6 +121,11 @@ impl BulkCalls<'_> {
                 let invocation = problem.invocation.unwrap_or_default();
                 Ok(split_invocation_id(&invocation).1.to_owned())
             }
+            // Wrong arguments concern the method, and the user does not know the checked object.
+            Err(Failure::Problem(mut problem)) if problem.member("code") == "invalid" => {
+                problem.set_member("subject", &format!("{}.{}", self.class, self.method));
+                Err(Failure::Problem(problem))
+            }
             Err(failure) => Err(failure),
             Ok(()) => Err(Failure::unexpected("a precondition was ignored")),
         }
@@ -128,8 +138,9 @@ impl BulkCalls<'_> {
     }
 
     async fn outcome_of(&self, call: &Call) -> Result<Outcome> {
-        let failure = match self.send(call).await {
+        let failure = match self.send_until_decided(call).await {
             Ok(()) => return Ok(Outcome::Done),
+            Err(failure) if has_only_lost_its_result(&failure) => return Ok(Outcome::Done),
             Err(failure) if failure.code() == "version-mismatch" => return Ok(Outcome::Refused),
             Err(failure) => failure,
         };
@@ -151,6 +162,28 @@ impl BulkCalls<'_> {
         failure.concerns_class() && !(can_check && self.check().await.is_ok())
     }
 
+    /// Sends a call, and repeats it with the same key after a `call-timeout`, because the host can
+    /// still replay and commit that turn. Returns the timeout unless a later attempt succeeds: a
+    /// later refusal or failure does not undo the nested calls of the first attempt.
+    async fn send_until_decided(&self, call: &Call) -> Result<()> {
+        let timeout = match self.send(call).await {
+            Err(failure) if failure.code() == "call-timeout" && call.key.is_some() => failure,
+            result => return result,
+        };
+        let end = Instant::now() + TIMEOUT_RETRY_TIME;
+        while Instant::now() < end {
+            sleep(TIMEOUT_RETRY_PAUSE).await;
+            match self.send(call).await {
+                Err(failure) if failure.code() == "call-timeout" => {}
+                Err(failure) if !is_passing(&failure) && !has_only_lost_its_result(&failure) => {
+                    break;
+                }
+                result => return result,
+            }
+        }
+        Err(timeout)
+    }
+
     async fn send(&self, call: &Call) -> Result<()> {
         let (if_match, if_none_match) = match &call.condition {
             Condition::Always => (None, None),
@@ -168,10 +201,42 @@ impl BulkCalls<'_> {
     }
 }
 
+/// Whether the call has succeeded earlier, and its result is not stored. A method that has
+/// committed nothing can pass on the same words from a nested call.
+fn has_only_lost_its_result(failure: &Failure) -> bool {
+    let Failure::Problem(problem) = failure else {
+        return false;
+    };
+    let detail = problem.member("detail");
+    detail.starts_with("the call took effect before")
+        && !detail.contains("it committed nothing itself")
+}
+
 /// The failure of a command that the user has interrupted.
 pub(super) fn interrupted() -> Failure {
     Failure::Unsuccessful(
         "the command was interrupted".to_owned(),
         "repeat the same command to continue",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::error::Code;
+
+    use super::*;
+
+    #[test]
+    fn call_that_took_effect_before_is_done_with_any_code() {
+        let is_done = |code: Code, detail: &'static str| {
+            let problem: Problem = oprc_types::error::Problem::new(code, detail).into();
+            has_only_lost_its_result(&Failure::Problem(Box::new(problem)))
+        };
+        let lost = "the call took effect before; its result is gone";
+        assert!(is_done(Code::PayloadTooLarge, lost));
+        assert!(is_done(Code::Conflict, lost));
+        assert!(!is_done(Code::Conflict, "the call failed before"));
+        let nested = "the call took effect before; it committed nothing itself, but a call did";
+        assert!(!is_done(Code::NondeterministicReplay, nested));
+    }
 }

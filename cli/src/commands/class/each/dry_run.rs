@@ -4,7 +4,7 @@ use oprc_types::limits::PAGE_ITEMS_MAX;
 use serde_json::json;
 
 use super::record::{Record, is_unknown};
-use super::selection::Selection;
+use crate::commands::selection::Selection;
 use crate::failure::Result;
 use crate::terminal::output::{self, counted};
 
@@ -31,7 +31,7 @@ pub(super) async fn list(selection: &Selection<'_>, record: &mut Record) -> Resu
         listing.add(retried.map(|failure| failure.member("object")))?;
     }
     if !record.progress.is_walked {
-        let mut walk = selection.walk(&record.progress.walked_to);
+        let mut walk = selection.walk_after(&record.progress.walked_to);
         while let Some(items) = walk.next_items().await? {
             let ids = items.iter().map(|item| item.id.as_str());
             walk.progress().suspend(|| listing.add(ids))?;

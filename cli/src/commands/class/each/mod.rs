@@ -1,9 +1,10 @@
 //! `oprc class each`: calls a method exactly once on each object that meets some conditions.
 
 mod dry_run;
+mod effects;
+mod preconditions;
 mod record;
 mod run;
-mod selection;
 
 use clap::{Args, value_parser};
 use oprc_gateway::documents::ClassDocument;
@@ -14,12 +15,12 @@ use serde_json::value::RawValue;
 use tokio_util::sync::CancellationToken;
 
 use self::record::Record;
-use self::selection::Selection;
 use super::bulk_calls::{BulkCalls, CONCURRENT_OBJECTS};
 use super::describe::read_class;
 use crate::arguments::address::Source;
 use crate::arguments::input_file;
 use crate::client::{Client, JSON, OCTETS};
+use crate::commands::selection::{Selection, SelectionArgs};
 use crate::failure::{Failure, Result};
 
 /// `oprc class each`.
@@ -31,12 +32,8 @@ use crate::failure::{Failure, Result};
 pub(crate) struct EachArgs {
     /// The class
     class: ClassName,
-    /// Only objects that meet the condition, as for `oprc ls`; can be repeated
-    #[arg(long = "where", value_name = "CONDITION")]
-    conditions: Vec<String>,
-    /// Only objects that pass the filter, as for `oprc ls`
-    #[arg(long, value_name = "JSON", value_parser = parse_filter)]
-    filter: Option<Box<RawValue>>,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// The method to call
     #[arg(long, value_name = "METHOD")]
     call: MethodName,
@@ -58,10 +55,6 @@ pub(crate) struct EachArgs {
     concurrency: u16,
 }
 
-fn parse_filter(text: &str) -> serde_json::Result<Box<RawValue>> {
-    serde_json::from_str(text)
-}
-
 pub(super) async fn run(client: &Client, args: EachArgs) -> Result<()> {
     let payload = Source::payload(args.payload.as_deref().unwrap_or_default());
     let (media_type, arguments) = if args.raw {
@@ -78,12 +71,7 @@ pub(super) async fn run(client: &Client, args: EachArgs) -> Result<()> {
         concurrency: args.concurrency.into(),
         interruption: CancellationToken::new(),
     };
-    let selection = Selection {
-        client,
-        class: &args.class,
-        conditions: &args.conditions,
-        filter: args.filter.as_deref(),
-    };
+    let selection = Selection::new(client, &args.class, &args.selection);
     let class = read_class(client, &args.class).await?;
     let mut record = Record::open(&command_digest(&class, &selection, &calls))?;
     if args.forget {
@@ -99,7 +87,7 @@ pub(super) async fn run(client: &Client, args: EachArgs) -> Result<()> {
     check_kind(&class, calls.method)?;
     // This check comes first, because it fails in a cluster that would ignore the precondition of
     // the second check.
-    selection.check().await?;
+    preconditions::check(&selection).await?;
     let caller = calls.check().await?;
     if args.dry_run {
         return dry_run::list(&selection, &mut record).await;

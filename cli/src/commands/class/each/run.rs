@@ -32,13 +32,15 @@ use serde_json::json;
 use tokio::signal::ctrl_c;
 use tokio::time::timeout;
 
+use super::effects::with_known_effects;
+use super::preconditions;
 use super::record::{Counts, Record, is_unknown};
-use super::selection::Selection;
 use crate::client::{is_passing, retried};
 use crate::commands::class::bulk_calls::{
     BulkCalls, Call, Condition, Outcome, RETRY_TIME, interrupted,
 };
 use crate::commands::class::describe::read_class;
+use crate::commands::selection::Selection;
 use crate::failure::{Failure, Result};
 use crate::problem::Problem;
 use crate::terminal::output::{self, counted};
@@ -126,7 +128,7 @@ impl Pass<'_> {
             return Ok(());
         }
 
-        let mut walk = self.selection.walk(&self.record.progress.walked_to);
+        let mut walk = self.selection.walk_after(&self.record.progress.walked_to);
         self.progress = walk.progress().clone();
         while let Some(items) = walk.next_items().await? {
             for batch in items.chunks(BATCH_OBJECTS) {
@@ -208,7 +210,7 @@ impl Pass<'_> {
         let calls = self.calls;
         let until_ms = self.end_of_keys().await?;
         let ids = self.record.progress.batch.keys().cloned().collect();
-        let preconditions = self.selection.preconditions(ids, calls.concurrency).await?;
+        let preconditions = preconditions::read(self.selection, ids, calls.concurrency).await?;
 
         let progress = &mut self.record.progress;
         progress.counts.skipped += (progress.batch.len() - preconditions.len()) as u64;
@@ -269,11 +271,11 @@ impl Pass<'_> {
                 progress.batch.remove(id);
                 progress.counts.skipped += 1;
             }
-            Outcome::Failed(problem) if !has_only_lost_its_result(&problem) => {
+            Outcome::Failed(problem) => {
                 progress.batch.remove(id);
                 self.fail(&with_known_effects(*problem));
             }
-            Outcome::Done | Outcome::Failed(_) => {
+            Outcome::Done => {
                 progress.batch.remove(id);
                 progress.counts.called += 1;
             }
@@ -284,35 +286,6 @@ impl Pass<'_> {
         self.calls.report(failure, &self.progress);
         self.record.add_failure(failure);
     }
-}
-
-/// Whether the call has succeeded earlier, and its result was not stored.
-fn has_only_lost_its_result(problem: &Problem) -> bool {
-    problem.member("code") == "payload-too-large"
-        && (problem.member("detail")).starts_with("the call took effect before")
-}
-
-/// Marks a failure as unknown if another call could repeat an effect. The nested calls and HTTP
-/// requests of a failed method stay committed, and only the detail of the problem names them.
-fn with_known_effects(mut problem: Problem) -> Problem {
-    if problem.member("code") == "key-expired" {
-        let detail = "the outcome of an interrupted call is no longer stored";
-        problem.set_member("detail", detail);
-        problem.set_member(
-            "hint",
-            "check the object, and call it yourself if necessary",
-        );
-        problem.set_member("outcome", "unknown");
-    }
-    let detail = problem.member("detail");
-    let has_effects = ["it committed nothing itself, but", "may have taken effect"]
-        .iter()
-        .any(|phrase| detail.contains(phrase));
-    let is_internal = problem.member("code") == "internal" && problem.member("outcome").is_empty();
-    if has_effects || is_internal {
-        problem.set_member("outcome", "unknown");
-    }
-    problem
 }
 
 fn keeps_changing(calls: &BulkCalls<'_>, id: &str) -> Problem {

@@ -12,10 +12,11 @@ use oprc_types::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::LsArgs;
-use super::question::{Question, or_walk};
+use super::args::LsArgs;
+use super::fallback::or_walk;
 use crate::arguments::address::class_path;
 use crate::client::{WalkItem, parse_json};
+use crate::commands::selection::Selection;
 use crate::failure::{Failure, Result};
 use crate::terminal::output;
 
@@ -54,16 +55,16 @@ impl fmt::Display for WalkPosition {
 
 /// The page that the user has asked for.
 struct Page<'a> {
-    question: &'a Question<'a>,
+    selection: &'a Selection<'a>,
     args: &'a LsArgs,
     order: Vec<&'a str>,
     fields: Vec<&'a str>,
     limit: usize,
 }
 
-pub(super) async fn print(question: &Question<'_>, args: &LsArgs) -> Result<()> {
+pub(super) async fn print(selection: &Selection<'_>, args: &LsArgs) -> Result<()> {
     let wanted = Page {
-        question,
+        selection,
         args,
         order: args.order(),
         fields: args.fields.iter().map(FieldKey::as_str).collect(),
@@ -75,7 +76,7 @@ pub(super) async fn print(question: &Question<'_>, args: &LsArgs) -> Result<()> 
         [object.id.clone(), object.version.to_string(), fields.into()]
     });
     let fields = if args.fields.is_empty() { "" } else { "fields" };
-    let client = question.client;
+    let client = selection.client;
     client.print(&page, &output::table(["id", "version", fields], rows))?;
     if let Some(next) = &page.next {
         let more = match wanted.walk_position(next) {
@@ -84,7 +85,7 @@ pub(super) async fn print(question: &Question<'_>, args: &LsArgs) -> Result<()> 
                 return Ok(());
             }
             Some(WalkPosition::AfterId(_)) => "there may be more objects",
-            _ if question.filter.is_some() => "there may be more objects",
+            _ if selection.filter.is_some() => "there may be more objects",
             _ => "there are more objects",
         };
         client.note(&format!(
@@ -119,11 +120,11 @@ impl Page<'_> {
     }
 
     async fn query(&self) -> Result<Listing<ObjectSummary>> {
-        if self.question.filter.is_some() {
+        if self.selection.filter.is_some() {
             return self.query_with_filter().await;
         }
         let args = self.args;
-        let request = (self.question.client)
+        let request = (self.selection.client)
             .get(&class_path(&args.class, &["objects"]))
             .query("where", &args.conditions)
             .query("order", &args.order)
@@ -141,7 +142,7 @@ impl Page<'_> {
             let members = json!({
                 "order": self.order, "fields": self.fields, "limit": limit, "after": next
             });
-            let result = self.question.query(&members).await?;
+            let result: Box<RawValue> = self.selection.query(&members).read().await?;
             let page: Listing<WalkItem> = parse_json(result.get().as_bytes())?;
             items.extend(page.items);
             next = page.next;
@@ -162,7 +163,7 @@ impl Page<'_> {
     /// Stops as soon as the page is full, so the next page can be empty.
     async fn walk_by_id(&self, after: &str) -> Result<(Vec<WalkItem>, Option<WalkPosition>)> {
         let members = json!({ "fields": self.fields, "limit": self.limit.min(PAGE_ITEMS_MAX) });
-        let mut walk = self.question.walk(&members).after_id(after);
+        let mut walk = self.selection.walk(&members).after_id(after);
         let mut items = Vec::new();
         while items.len() < self.limit
             && let Some(found) = walk.next_items().await?
@@ -185,7 +186,7 @@ impl Page<'_> {
         // One further object shows that there is a next page.
         let limit = (end + 1).min(PAGE_ITEMS_MAX);
         let members = json!({ "order": self.order, "fields": self.fields, "limit": limit });
-        let result = self.question.walk(&members).finish().await?;
+        let result = self.selection.walk(&members).finish().await?;
         let first: Listing<WalkItem> = parse_json(result.get().as_bytes())?;
         let next = (first.items.len() == limit).then_some(WalkPosition::AfterRank(end));
         let items = first.items.into_iter().take(end).skip(skipped);

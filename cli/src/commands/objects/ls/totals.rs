@@ -3,41 +3,20 @@
 use std::collections::BTreeMap;
 use std::iter::once;
 
-use clap::Args;
 use oprc_gateway::documents::ObjectCount;
 use oprc_types::limits::QUERY_ITEMS_MAX;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-use super::LsArgs;
-use super::question::{Question, or_walk};
+use super::args::{AggregateArgs, LsArgs};
+use super::fallback::or_walk;
 use crate::arguments::address::class_path;
 use crate::client::parse_json;
+use crate::commands::selection::Selection;
 use crate::failure::Result;
 use crate::terminal::output;
-
-/// The flags that make `oprc ls` print groups instead of objects.
-#[derive(Debug, Args)]
-#[group(id = "aggregate", multiple = true)]
-pub(super) struct AggregateArgs {
-    /// Print the number of objects for each value of these fields, or for each element of a list
-    #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
-    group_by: Vec<String>,
-    /// Print the exact sums of these fields
-    #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
-    sum: Vec<String>,
-    /// Print the averages of these fields
-    #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
-    avg: Vec<String>,
-    /// Print the least values of these fields
-    #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
-    min: Vec<String>,
-    /// Print the greatest values of these fields
-    #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
-    max: Vec<String>,
-}
 
 /// JSON texts by the paths of their fields.
 type Values = BTreeMap<String, Box<RawValue>>;
@@ -120,7 +99,7 @@ fn value_cell(json: &str) -> String {
     text.filter(is_plain).unwrap_or_else(|| json.to_owned())
 }
 
-pub(super) async fn print_groups(question: &Question<'_>, args: &LsArgs) -> Result<()> {
+pub(super) async fn print_groups(selection: &Selection<'_>, args: &LsArgs) -> Result<()> {
     let wanted = &args.aggregate;
     let columns = args.order().into_iter();
     let order: Vec<_> = columns.map(|it| wanted.order_element(it)).collect();
@@ -133,19 +112,19 @@ pub(super) async fn print_groups(question: &Question<'_>, args: &LsArgs) -> Resu
         "order": order,
         "limit": args.limit.map(|limit| QUERY_ITEMS_MAX.min(limit as usize)),
     } });
-    let result = question.total(&members).await?;
+    let result = total(selection, &members).await?;
     let Groups { groups } = parse_json(result.get().as_bytes())?;
     let rows = groups.iter().map(|group| wanted.row(group));
     let table = output::table_of_rows(once(wanted.header()).chain(rows));
-    question.client.print(&result, &table)
+    selection.client.print(&result, &table)
 }
 
-pub(super) async fn print_count(question: &Question<'_>) -> Result<()> {
-    let found = count(question).await?;
+pub(super) async fn print_count(selection: &Selection<'_>) -> Result<()> {
+    let found = count(selection).await?;
     let count = found.count.to_string();
-    question.client.print(&found, &count)?;
+    selection.client.print(&found, &count)?;
     if found.more {
-        question.client.note(&format!(
+        selection.client.note(&format!(
             "there are more objects: before cluster version 33, a query counts at most {count}"
         ));
     }
@@ -153,23 +132,30 @@ pub(super) async fn print_count(question: &Question<'_>) -> Result<()> {
 }
 
 /// Begins with the route `object-count` if it can, which works in every cluster version.
-async fn count(question: &Question<'_>) -> Result<ObjectCount> {
+async fn count(selection: &Selection<'_>) -> Result<ObjectCount> {
     let members = json!({ "count": true });
-    if question.filter.is_some() {
-        return exact_count(&question.total(&members).await?);
+    if selection.filter.is_some() {
+        return exact_count(&total(selection, &members).await?);
     }
-    let request = (question.client)
-        .get(&class_path(question.class, &["object-count"]))
-        .query("where", question.conditions);
-    let walk = async { exact_count(&question.walk(&members).finish().await?) };
+    let request = (selection.client)
+        .get(&class_path(selection.class, &["object-count"]))
+        .query("where", selection.conditions);
+    let walk = async { exact_count(&selection.walk(&members).finish().await?) };
     let found = or_walk(request.read().await, walk).await?;
     if !found.more {
         return Ok(found);
     }
-    match question.total(&members).await {
+    match total(selection, &members).await {
         Err(failure) if failure.code() == "conflict" => Ok(found),
         result => exact_count(&result?),
     }
+}
+
+/// Returns the result of a count or an aggregate, with or without an index.
+async fn total(selection: &Selection<'_>, members: &Value) -> Result<Box<RawValue>> {
+    let request = selection.query(members);
+    let walk = async { selection.walk(members).finish().await };
+    or_walk(request.read().await, walk).await
 }
 
 fn exact_count(result: &RawValue) -> Result<ObjectCount> {

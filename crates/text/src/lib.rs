@@ -235,6 +235,17 @@ mod tests {
     }
 
     #[test]
+    fn pem_file_can_have_a_mark_and_any_comment() {
+        let section = "-----BEGIN CERTIFICATE-----\n";
+        let latin1 = [b"friendlyName: M\xfcller\n", section.as_bytes()].concat();
+        for bytes in with_marks(section).into_iter().chain([latin1]) {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, bytes).unwrap();
+            assert!(read_pem(&file).unwrap().ends_with(section.as_bytes()));
+        }
+    }
+
+    #[test]
     fn invalid_bytes_are_an_error_with_their_line() {
         for (bytes, expected) in [
             (&b"a\nb\ncaf\xe9\n"[..], "line 3 is not valid UTF-8"),

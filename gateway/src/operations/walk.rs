@@ -143,10 +143,10 @@ pub(crate) async fn walk_step(
 impl Walk<'_> {
     /// Checks the query, also for a class without objects, and takes up the partial result.
     async fn begin(&mut self) -> Result<Collected> {
-        let checked = match self.lists_only() {
-            true => None,
-            false => Some(self.run(self.request_for(Vec::new())).await?),
-        };
+        let mut checked = None;
+        if !self.lists_only() {
+            checked = Some(self.run(self.request_for(Vec::new())).await?);
+        }
         Ok(match (checked, &self.request.output) {
             (Some(Found::Groups(mut groups, _)), _) => {
                 let mut totals = take(&mut self.cursor.groups).into_iter();
@@ -224,12 +224,13 @@ impl Walk<'_> {
                 self.cursor.best = best.map(|found| found.object.id).collect();
             }
             Collected::Count => {
-                let count = match self.lists_only() {
-                    true => batch.len() as u64,
-                    false => match self.run(self.request_for(ids().collect())).await? {
+                let count = if self.lists_only() {
+                    batch.len() as u64
+                } else {
+                    match self.run(self.request_for(ids().collect())).await? {
                         Found::Count(total, _) => total.count,
                         _ => return Err(other_result()),
-                    },
+                    }
                 };
                 self.cursor.count = self.cursor.count.saturating_add(count);
             }

@@ -114,9 +114,12 @@ fn change_in(
         found => Ok(found.and_then(|write| write.value.clone())),
     };
     // The deletion of an expired field cannot be refused. It leaves the key that queries see.
-    let visible = |key: &str| match snapshot.is_expired(key)? {
-        true => Ok(None),
-        false => stored(key),
+    let visible = |key: &str| {
+        if snapshot.is_expired(key)? {
+            Ok(None)
+        } else {
+            stored(key)
+        }
     };
     let (mut has_expired, mut keeps_visible) = (false, true);
     for key in index.parsed_fields().map(IndexField::key) {

@@ -31,7 +31,8 @@ pub(super) fn ask_read(
             let limit = range.limit.to_le_bytes();
             journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
         }
-        ObjectRead::Query(QueryRequest { query, output, .. }) => {
+        ObjectRead::Query(request) => {
+            let QueryRequest { query, output, .. } = &**request;
             let mut conditions = encoded(&query.conditions);
             conditions.extend(further_operators(query));
             let (kind, limit) = match output {

@@ -45,7 +45,7 @@ fn hashes_of_calls_and_reads_never_change() {
         after: "ab".into(),
         limit: 10,
     });
-    let find = ObjectRead::Query(QueryRequest::new(
+    let find = ObjectRead::Query(Box::new(QueryRequest::new(
         ObjectQuery {
             conditions: conditions.clone(),
             order: "-n".into(),
@@ -55,15 +55,15 @@ fn hashes_of_calls_and_reads_never_change() {
         },
         QueryOutput::Page(10),
         false,
-    ));
-    let count = ObjectRead::Query(QueryRequest::new(
+    )));
+    let count = ObjectRead::Query(Box::new(QueryRequest::new(
         ObjectQuery {
             conditions,
             ..ObjectQuery::default()
         },
         QueryOutput::Count(u64::MAX),
         false,
-    ));
+    )));
     for (read, hash) in [
         (field, "3531c2f36bc48090411c159f82293d24"),
         (list, "27c5155bb249741615c370e7b171cee5"),

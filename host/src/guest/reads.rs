@@ -147,7 +147,7 @@ impl Source<'_> {
             }
             ObjectRead::Query(request) => {
                 let searching = searching.filter(|_| !request.is_unchecked);
-                let query = client.plan_query(class, request)?;
+                let query = client.plan_query(class, *request)?;
                 if let Some(opened) = searching {
                     opened.add_search(Some(query.plan()));
                 }

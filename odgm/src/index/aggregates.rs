@@ -209,9 +209,10 @@ impl<'q> Aggregator<'q> {
             }
         }
         for (position, (extreme, value)) in group.extremes.iter_mut().zip(compared).enumerate() {
-            let is_beyond = match position < self.wanted.minima.len() {
-                true => value.key < extreme.value.key,
-                false => value.key > extreme.value.key,
+            let is_beyond = if position < self.wanted.minima.len() {
+                value.key < extreme.value.key
+            } else {
+                value.key > extreme.value.key
             };
             if value.key != [NULL] && (is_beyond || extreme.value.key.is_empty()) {
                 extreme.set(value, source);

@@ -96,9 +96,10 @@ impl IndexRanges {
                 if number > 0 {
                     continue;
                 }
-                let head_bytes = match query.is_merged {
-                    true => head_of(index, &list).len(),
-                    false => rows.len(),
+                let head_bytes = if query.is_merged {
+                    head_of(index, &list).len()
+                } else {
+                    rows.len()
                 };
                 let ranges = matching_ranges(&rows, index, &list).into_iter();
                 let ranges = ranges.filter(|keys| !keys.is_empty());

@@ -83,9 +83,10 @@ fn add_conditions(
     let wanted = wanted.get();
     if wanted.starts_with('[') {
         let connective = format!("${}", field.to_lowercase());
-        let advice = match CONNECTIVES.contains(&&*connective) {
-            true => format!("write {connective} in `filter`"),
-            false => "write {\"in\": [...]} for alternatives, or `has` for an element".to_owned(),
+        let advice = if CONNECTIVES.contains(&&*connective) {
+            format!("write {connective} in `filter`")
+        } else {
+            "write {\"in\": [...]} for alternatives, or `has` for an element".to_owned()
         };
         let field = excerpt(field);
         let detail = format!("the condition for {field} has a list or a record; {advice}");

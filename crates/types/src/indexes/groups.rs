@@ -72,7 +72,7 @@ pub struct Groups {
     /// The paths of the fields that store decimals as strings.
     decimals: Vec<String>,
     /// By the joined bytes of their keys, which sort like the keys.
-    groups: BTreeMap<Vec<u8>, Group>,
+    by_key: BTreeMap<Vec<u8>, Group>,
     bytes: usize,
 }
 
@@ -99,7 +99,7 @@ impl Groups {
         let whole = aggregates.group_by.is_empty();
         let whole = whole.then(|| (Vec::new(), Group::new(&aggregates, Vec::new())));
         Self {
-            groups: whole.into_iter().collect(),
+            by_key: whole.into_iter().collect(),
             wanted: wanted.clone(),
             aggregates,
             decimals: decimals.map(|field| field.path.clone()).collect(),
@@ -113,7 +113,7 @@ impl Groups {
     /// `invalid` beyond [`QUERY_ITEMS_MAX`] groups, or [`QUERY_BYTES_MAX`].
     pub fn add(&mut self, totals: GroupTotals) -> Result<(), Problem> {
         let key = totals.key.iter().flat_map(|value| &value.key).copied();
-        let group = match self.groups.entry(key.collect()) {
+        let group = match self.by_key.entry(key.collect()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let values = [&totals.key, &totals.minima, &totals.maxima];
@@ -139,7 +139,7 @@ impl Groups {
                 *greatest = value;
             }
         }
-        if self.groups.len() > QUERY_ITEMS_MAX || self.bytes > QUERY_BYTES_MAX {
+        if self.by_key.len() > QUERY_ITEMS_MAX || self.bytes > QUERY_BYTES_MAX {
             return Err(Self::too_many());
         }
         Ok(())
@@ -157,7 +157,7 @@ impl Groups {
 
     /// All groups, in the form that [`Self::add`] takes.
     pub fn into_totals(self) -> impl Iterator<Item = GroupTotals> {
-        self.groups.into_values().map(|group| GroupTotals {
+        self.by_key.into_values().map(|group| GroupTotals {
             key: group.key,
             count: group.count,
             sums: group.sums.iter().map(Sum::to_partial).collect(),
@@ -169,7 +169,7 @@ impl Groups {
     /// Returns `{"groups": [...]}`, in the order and up to the limit of the request.
     pub fn to_json(&self) -> String {
         let wanted = &self.wanted;
-        let mut groups: Vec<&Group> = self.groups.values().collect();
+        let mut groups: Vec<&Group> = self.by_key.values().collect();
         // The sort is stable, so the first column decides last.
         let order = wanted.order.iter().rev();
         for (column, descends) in order.filter_map(|it| wanted.sort_column(&self.aggregates, it)) {

@@ -87,13 +87,13 @@ impl ObjectQuery {
             check_any_version(class, &state, |state| state.check_aggregates(aggregates))?;
         }
 
-        let aggregated: Vec<&str> = aggregates.iter().flat_map(Aggregates::paths).collect();
+        let totalled: Vec<&str> = aggregates.iter().flat_map(Aggregates::paths).collect();
         let mut choice = match &self.ids {
             Some(_) => IndexChoice {
                 index: needed_index(indexes, &[], &order)?,
                 ..IndexChoice::default()
             },
-            None => choose_index(indexes, &conditions, &order, &aggregated)?,
+            None => choose_index(indexes, &conditions, &order, &totalled)?,
         };
         if choice.is_scan || self.ids.is_some() {
             state.add_times(&mut choice.index);
@@ -108,7 +108,7 @@ impl ObjectQuery {
         }
 
         let filtered = self.filter.iter().flat_map(Filter::all_conditions);
-        let paths: BTreeSet<&str> = filtered.map(|it| &*it.field).chain(aggregated).collect();
+        let paths: BTreeSet<&str> = filtered.map(|it| &*it.field).chain(totalled).collect();
         let compared = paths.into_iter().map(|path| {
             check_path(path).map_err(invalid)?;
             Ok(ComparedField {

@@ -391,5 +391,5 @@ pub enum ObjectRead {
     List(PageRange),
     /// The objects whose fields match a query, their number, or their aggregates. The answer is
     /// [`Answer::Matches`], [`Answer::Count`] or [`Answer::Groups`].
-    Query(QueryRequest),
+    Query(Box<QueryRequest>),
 }

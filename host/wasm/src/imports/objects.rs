@@ -87,7 +87,8 @@ impl objects::Host for StoreData {
             after: query.after.unwrap_or_default().into(),
             ..ObjectQuery::default()
         };
-        let read = ObjectRead::Query(QueryRequest::new(query, QueryOutput::Page(limit), may_scan));
+        let request = QueryRequest::new(query, QueryOutput::Page(limit), may_scan);
+        let read = ObjectRead::Query(request.into());
         let Answer::Matches(page) = self.read(&class, read).await? else {
             return Err(Answer::unexpected().into());
         };
@@ -123,7 +124,7 @@ impl objects::Host for StoreData {
             ..ObjectQuery::default()
         };
         let request = QueryRequest::new(query, QueryOutput::Count(u64::MAX), may_scan);
-        match self.read(&class, ObjectRead::Query(request)).await? {
+        match self.read(&class, ObjectRead::Query(request.into())).await? {
             Answer::Count(count) => Ok(count),
             _ => Err(Answer::unexpected().into()),
         }
@@ -139,21 +140,21 @@ impl objects::Host for StoreData {
             Ok(request) => request,
             Err(problem) => return Ok(Err(guest_problem(problem))),
         };
-        let (includes, is_unchecked) = (request.includes.clone(), request.is_unchecked);
-        let page = match self.read(&class, ObjectRead::Query(request)).await? {
+        let (references, is_unchecked) = (request.includes.clone(), request.is_unchecked);
+        let page = match self.read(&class, ObjectRead::Query(request.into())).await? {
             Answer::Matches(page) => page,
             Answer::Count(count) => return Ok(Ok(QueryResult::Count(count).to_json()?)),
             Answer::Groups(json) => return Ok(Ok(String::from_utf8_lossy(&json).into_owned())),
             _ => return Err(Answer::unexpected().into()),
         };
 
-        let mut included = Vec::with_capacity(includes.len());
-        for include in includes {
-            let read = ObjectRead::Query(include.request(&page.items, is_unchecked)?);
-            let Answer::Matches(referenced) = self.read(&include.class, read).await? else {
+        let mut included = Vec::with_capacity(references.len());
+        for include in references {
+            let read = ObjectRead::Query(include.request(&page.items, is_unchecked)?.into());
+            let Answer::Matches(objects) = self.read(&include.class, read).await? else {
                 return Err(Answer::unexpected().into());
             };
-            included.push(include.with_objects(referenced.items));
+            included.push(include.with_objects(objects.items));
         }
         let result = QueryResult::Objects {
             items: &page.items,

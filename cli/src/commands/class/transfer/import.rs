@@ -206,9 +206,9 @@ impl Import<'_> {
         let has_failed = Cell::new(false);
         let mut result = Ok(());
         let entries = stream::iter(batch.drain(..)).take_while(|_| ready(!has_failed.get()));
-        let writes = entries.map(|entry| write_entry(writer, entry));
-        let mut writes = writes.buffered(CONCURRENT_OBJECTS);
-        while let Some((line, outcome)) = writes.next().await {
+        let sent = entries.map(|entry| write_entry(writer, entry));
+        let mut sent = sent.buffered(CONCURRENT_OBJECTS);
+        while let Some((line, outcome)) = sent.next().await {
             progress.set_message(format!("line {line}"));
             self.last_line = line;
             match outcome {

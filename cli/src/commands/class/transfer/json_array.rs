@@ -48,7 +48,9 @@ impl<R: BufRead> Elements<R> {
     pub(super) fn next_element(&mut self) -> Result<Option<(u64, String)>> {
         loop {
             match (self.position, self.peek().map_err(unreadable)?) {
-                (Position::Start, Some(b'[')) => self.position = Position::FirstElement,
+                (Position::Start, Some(b'[')) | (Position::AfterElement, Some(b',')) => {
+                    self.position = Position::FirstElement;
+                }
                 (Position::Start, _) => {
                     self.position = Position::InSequence;
                     continue;
@@ -56,7 +58,6 @@ impl<R: BufRead> Elements<R> {
                 (Position::FirstElement | Position::AfterElement, Some(b']')) => {
                     self.position = Position::AfterArray;
                 }
-                (Position::AfterElement, Some(b',')) => self.position = Position::FirstElement,
                 (Position::InSequence | Position::AfterArray, None) => return Ok(None),
                 (Position::FirstElement, Some(b'{')) => {
                     self.position = Position::AfterElement;

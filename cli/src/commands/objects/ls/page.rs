@@ -102,9 +102,10 @@ impl Page<'_> {
             return self.query().await;
         }
         let Some(cursor) = &self.args.cursor else {
-            let start = match self.order.is_empty() {
-                true => WalkPosition::AfterId(String::new()),
-                false => WalkPosition::AfterRank(0),
+            let start = if self.order.is_empty() {
+                WalkPosition::AfterId(String::new())
+            } else {
+                WalkPosition::AfterRank(0)
             };
             return or_walk(self.query().await, self.walk(start)).await;
         };
@@ -126,7 +127,7 @@ impl Page<'_> {
         let args = self.args;
         let request = (self.selection.client)
             .get(&class_path(&args.class, &["objects"]))
-            .query("where", &args.conditions)
+            .query("where", self.selection.conditions)
             .query("order", &args.order)
             .query("field", &args.fields)
             .query("prefix", &args.prefix);

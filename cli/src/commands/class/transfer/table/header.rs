@@ -238,8 +238,8 @@ fn columns(
         Fault::new(reason, "remove or rename one of the two columns")
     };
     let reserved = names.iter().position(|name| *name == RESERVED_ID);
-    let mut named = (0..names.len()).filter(|at| is_named(names[*at], id_name));
-    let id = match (reserved, named.next(), named.next()) {
+    let mut ids = (0..names.len()).filter(|at| is_named(names[*at], id_name));
+    let id = match (reserved, ids.next(), ids.next()) {
         (Some(id), ..) if flags.id_column.is_none() => id,
         (_, Some(one), Some(other)) => return Err(twice(names[one], names[other])),
         (_, id, _) => id.unwrap_or_default(),

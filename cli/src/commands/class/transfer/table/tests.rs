@@ -298,6 +298,25 @@ fn unclear_sample_is_refused_with_its_line_and_cause() {
             column(4, ["", "7.5", ""]),
             ["line 3", "7.5", "not an integer"],
         ),
+    ];
+    check_refusals(texts.map(|(text, parts)| (text.into_bytes(), parts)));
+}
+
+fn check_refusals(files: impl IntoIterator<Item = (Vec<u8>, [&'static str; 3])>) {
+    for (bytes, parts) in files {
+        let read = import(bytes, "", customer());
+        let message = read.map_or_else(|it| it.text(), |lines| lines.concat());
+        assert!(
+            parts.iter().all(|it| message.contains(it)),
+            "{parts:?}: {message}"
+        );
+    }
+}
+
+#[test]
+fn faulty_sample_is_refused_with_its_line_and_cause() {
+    let column = |position, cells| with_column(b',', position, cells);
+    let texts = [
         (
             column(5, ["maybe", "", ""]),
             ["line 2", "maybe", "not a boolean"],
@@ -357,14 +376,7 @@ fn unclear_sample_is_refused_with_its_line_and_cause() {
         (utf16(SAMPLE), ["NUL", "UTF-16", "--encoding"]),
     ];
     let texts = texts.map(|(text, parts)| (text.into_bytes(), parts));
-    for (bytes, parts) in texts.into_iter().chain(encoded) {
-        let read = import(bytes, "", customer());
-        let message = read.map_or_else(|it| it.text(), |lines| lines.concat());
-        assert!(
-            parts.iter().all(|it| message.contains(it)),
-            "{parts:?}: {message}"
-        );
-    }
+    check_refusals(texts.into_iter().chain(encoded));
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(crate) struct WalkItem {
 /// A walk between two steps. Dropping it removes its progress bar.
 pub(crate) struct Walk<'c> {
     steps: Steps<'c>,
-    /// Counts the objects of the class after the first step, for the length of a visible progress bar.
+    /// Counts the objects after the first step, for the length of a visible progress bar.
     counting: Option<Steps<'c>>,
     progress: ProgressBar,
 }
@@ -64,7 +64,7 @@ impl<'c> Walk<'c> {
         }
     }
 
-    /// Begins after the object with this id, which need not exist. The empty id begins at the start.
+    /// Begins after the object with this id, which need not exist. The empty id skips nothing.
     pub(crate) fn after_id(mut self, id: &str) -> Self {
         self.steps.after_id = Some(id.to_owned());
         if let Some(counting) = &mut self.counting {

@@ -151,6 +151,12 @@ pub enum Feature {
     QueryOperators,
     /// The call of a method can have a precondition.
     ConditionalCalls,
+    /// A manifest selects the interface of its class, and declares what only components could.
+    ManifestExports,
+    /// A component imports the methods of other classes as typed functions.
+    TypedCalls,
+    /// A deployment or rollback names each incompatible change that it accepts.
+    AcceptedChanges,
 }
 
 impl Feature {
@@ -179,6 +185,9 @@ impl Feature {
             | Self::NarrowerTypes
             | Self::QueryOperators
             | Self::ConditionalCalls
+            | Self::ManifestExports
+            | Self::TypedCalls
+            | Self::AcceptedChanges
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

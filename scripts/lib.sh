@@ -1,4 +1,8 @@
 # Functions and paths that the scripts share. Source this file, do not run it.
+#
+# This file and the scripts of `make build`, `make demo`, `make cluster` and `make image` also run
+# on macOS, which has bash 3.2 and BSD tools. `scripts/lint shell` lists and checks them. With
+# `set -u`, bash 3.2 fails on an empty array, so write ${array[@]+"${array[@]}"} if it can be empty.
 # shellcheck shell=bash
 set -euo pipefail
 
@@ -24,6 +28,9 @@ die() {
   for line in "$@"; do say "$line"; done
   exit 1
 }
+
+# Whether an unquoted pattern matches a file.
+exists() { [[ -e $1 ]]; }
 
 # Prints a command as it would be typed, then runs it.
 show() {
@@ -83,13 +90,42 @@ conda_tool() {
 # Whether a process listens on address $1.
 busy() { (exec 3<>"/dev/tcp/${1%:*}/${1##*:}") 2>/dev/null; }
 
+# Waits for an exclusive lock on file $1, and holds it on descriptor 9 until the script exits.
+lock_file() {
+  exec 9>"$1"
+  if command -v flock >/dev/null; then
+    flock 9 # Linux only
+  else
+    perl -MFcntl=:flock -e 'flock STDOUT, LOCK_EX or die "cannot lock $ARGV[0]: $!\n"' "$1" >&9
+  fi
+}
+
+# Starts the command $2... in the background, and appends its output to log $1. $! is its process
+# id. The process survives Ctrl-C and the end of the terminal: job control gives it a process group
+# of its own, and it ignores SIGHUP.
+detach() {
+  local log=$1
+  shift
+  set -m
+  (trap '' HUP && exec "$@") </dev/null >>"$log" 2>&1 &
+  set +m
+  disown
+}
+
+# Prints the name of the program that process $1 runs. A small Linux system has no ps, and macOS has
+# no /proc.
+program_of() {
+  local program
+  program=$(cat "/proc/$1/comm" 2>/dev/null || ps -ww -o comm= -p "$1" 2>/dev/null) || true
+  echo "${program##*/}"
+}
+
 # Prints the process id in file $1, if an oprc process with this id is running.
 running_pid() {
   local pid
-  pid=$(cat "$1" 2>/dev/null) && [[ -n $pid && $(cat "/proc/$pid/comm" 2>/dev/null) == oprc ]] ||
-    return 1
-  # A killed process takes a moment to release its ports and files. SIGKILL is bit 8 of its pending
-  # signals.
+  pid=$(cat "$1" 2>/dev/null) && [[ -n $pid && $(program_of "$pid") == oprc ]] || return 1
+  # A killed process takes a moment to release its ports and files. On Linux, it keeps its name
+  # meanwhile, and SIGKILL is bit 8 of its pending signals.
   grep -qsE '^ShdPnd:.*[13579bdf]..$' "/proc/$pid/status" || { echo "$pid" && return 0; }
   for _ in {1..100}; do
     [[ $(grep -csE '^(State:.Z|Threads:.1$)' "/proc/$pid/status") == [01] ]] || break
@@ -125,7 +161,7 @@ await_ready() {
     done
     sleep 0.1
   done
-  die_with_log "${processes[-1]}" "the server is not ready after 60 s"
+  die_with_log "${processes[${#processes[@]} - 1]}" "the server is not ready after 60 s"
 }
 
 # Prints the end of log $1 and exits; $2 is the reason.
@@ -175,4 +211,11 @@ build_demo() {
   build_oprc
   say "building guest-examples/counter"
   "$root/scripts/guests" counter
+}
+
+# Deploys the counter class. $1 is the target of make: `demo` or `cluster`.
+deploy_counter() {
+  show oprc deploy target/guests/counter.wasm --manifest guest-examples/counter/oprc.toml ||
+    die "the counter was not deployed" \
+      "if the server has an older counter, delete its data: make $1-stop && rm -r .oprc-$1"
 }

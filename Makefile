@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test lint fmt dist bench bench-compare bench-conduit docs cli-reference fixture formats deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test lint fmt dist image bench bench-compare bench-conduit docs cli-reference fixture formats deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -17,6 +17,7 @@ help:
 	@echo 'make upgrade-test   upgrade a cluster of the last release under that load, go back, and finalise'
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: archive, npm packages, wheels, crate, content of the container image'
+	@echo 'make image          build the container image oprc with Docker or podman, also on macOS'
 	@echo 'make guests         build the guest examples into target/guests/'
 	@echo 'make bench          print the processor time of each stage of a call, beside the least that it can be'
 	@echo 'make bench-compare  compare oprc with etcd, workerd, Restate, Rivet and PostgreSQL, if they are installed'
@@ -82,6 +83,9 @@ fmt:
 
 dist: setup
 	@scripts/dist
+
+image:
+	@scripts/image
 
 bench: ARGS = ladder
 bench bench-compare: setup guests

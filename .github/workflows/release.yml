@@ -84,6 +84,14 @@ jobs:
           docker exec oprc oprc status --key-file /var/lib/oprc/root-key
           docker stop oprc
           [[ $(docker wait oprc) == 0 ]]
+      - name: Check the commands of the install page with podman
+        env:
+          OPRC_BINARY: target/dist/oprc
+          RUSTUP_TOOLCHAIN: "1.95"
+        run: |
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target wasm32-wasip2
+          chmod +x "$OPRC_BINARY"
+          scripts/check-image
       - run: docker save "oprc:$PROCESSOR" | gzip >"oprc-$PROCESSOR-image.tar.gz"
       - uses: actions/upload-artifact@v6
         with:

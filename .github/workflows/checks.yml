@@ -52,6 +52,50 @@ jobs:
             target/debug
       - run: cargo test --workspace --locked
 
+  # /bin/bash is the version 3.2 that every Mac has, and PATH has no tools from Homebrew. The tests
+  # of processes, limits and clusters need Linux.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 120
+    env:
+      CARGO_INCREMENTAL: "0"
+      RUSTUP_TOOLCHAIN: "1.95"
+    defaults:
+      run:
+        shell: /bin/bash -eo pipefail {0}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: |
+          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+          echo "STOCK_PATH=/usr/bin:/bin:/usr/sbin:/sbin:$HOME/.cargo/bin" >>"$GITHUB_ENV"
+      - uses: actions/cache@v5
+        with:
+          key: macos-${{ hashFiles('Cargo.*', '.cargo/*.toml', '.github/workflows/checks.yml') }}
+          path: |
+            ~/.cargo/registry
+            ~/.cargo/build/oprc/debug
+            ~/.cache/oprc
+      - run: PATH=$STOCK_PATH make build
+      - run: PATH=$STOCK_PATH make demo demo-stop
+      - name: Check that a cluster loses no write with a host
+        run: |
+          PATH=$STOCK_PATH
+          make cluster
+          kill -9 "$(cat .oprc-cluster/h1.pid)"
+          test "$(target/oprc invoke Counter/alice value)" = 5
+          make cluster-stop
+      - name: Test the scripts, calls and restarts
+        run: |
+          PATH=$STOCK_PATH
+          cargo test --workspace --locked --test e2e -- --include-ignored processes::demo_scripts::
+          cargo test --workspace --locked --test e2e -- calls::turns:: calls::failed_turns:: \
+            calls::deadlines:: objects::conditional_create:: processes::restart:: processes::sigkill::
+      - if: failure()
+        run: tail -n 50 .oprc-demo/*.log .oprc-cluster/*.log || true
+
   all:
     runs-on: ubuntu-24.04
     # Tests create network and user namespaces, which an ordinary container forbids.

@@ -15,6 +15,7 @@ export function methodForms(document, object, called) {
       method.readonly && badge("read-only"),
       method.atomic && badge("atomic"),
       method.external && badge("external"),
+      method.only === "function" && !method.external && !method.task && badge("function"),
       method.task && badge("task"),
       method.workflow && badge("workflow"),
     ];
@@ -26,8 +27,8 @@ export function methodForms(document, object, called) {
       method: method.name,
       body: method.external || method.schema.params.length ? inputs.read() : undefined,
     });
-    // An external function runs without an object.
-    const target = method.external ? () => "" : object;
+    // A function runs without an object, also on the page of an object.
+    const target = method.external || method.only === "function" ? () => "" : object;
     const form = method.task
       ? h("p", { class: "doc empty" }, "Only a method of this class can start a task.")
       : callForm(document.class, target, called, inputs.element, read);

@@ -9,8 +9,8 @@ pub use crate::admin::classes::activity::{
 };
 pub use crate::admin::classes::config::{SecretDocument, ValueDocument};
 pub use crate::admin::classes::documents::{
-    CanaryDocument, ClassDocument, ClassSummary, McpDocument, MethodDocument, ParamDocument,
-    ReachDocument, ScheduleDocument, SuspensionDocument,
+    CanaryDocument, ClassDocument, ClassSummary, McpDocument, MethodDocument, OnlyAs,
+    ParamDocument, ReachDocument, ScheduleDocument, SuspensionDocument,
 };
 pub use crate::admin::classes::exposure::{Audience, EntryPoints, ExposureDocument};
 pub use crate::admin::classes::indexes::{IndexDocument, IndexState};

@@ -12,8 +12,9 @@ use toml::de::{DeTable, DeValue};
 
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
-    ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, InstancePolicy,
-    McpTools, OwnGrid, PublicOptions, StuckTurnPolicy, check_new_values, check_total,
+    ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, ExportChoice,
+    FunctionList, InstancePolicy, McpTools, OwnGrid, PublicOptions, StuckTurnPolicy,
+    check_new_values, check_total,
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
@@ -104,6 +105,16 @@ struct ClassTable {
     component: Option<PathBuf>,
     build: Option<String>,
     grid: Option<GridSetting>,
+    interface: Option<String>,
+    authorize: Option<bool>,
+    http_handler: Option<bool>,
+    #[serde(default)]
+    doc: String,
+    #[serde(default)]
+    method_docs: BTreeMap<String, String>,
+    functions: Option<Vec<String>>,
+    #[serde(default)]
+    private: Vec<String>,
     #[serde(default)]
     readonly: Vec<String>,
     #[serde(default)]
@@ -329,6 +340,11 @@ impl Manifest {
             atomic_callers,
             as_class: check_as_class(class.allow.as_class)?,
         };
+        let exports = ExportChoice {
+            interface: class.interface,
+            authorize: class.authorize,
+            http_handler: class.http_handler,
+        };
         Ok(Self {
             name: class.name.as_deref().map(ClassName::parse).transpose()?,
             component: class.component,
@@ -347,9 +363,8 @@ impl Manifest {
                     asynchronous: check_methods("allow.asynchronous", class.allow.asynchronous)?,
                     cancellable: check_methods("allow.cancellable", class.allow.cancellable)?,
                 },
-                // only the component can declare these two
-                private_methods: Vec::new(),
-                has_authorize: false,
+                private_methods: check_methods("private", class.private)?,
+                has_authorize: false, // the deployment looks it up in the component
                 colocate: class
                     .colocate
                     .map_or(Colocation::None, |_| Colocation::Prefix)
@@ -361,6 +376,10 @@ impl Manifest {
                 message_attempts: check_attempts(class.messages.attempts)?,
                 on_stuck: stuck_policy(class.turns.on_stuck.as_ref()) as i32,
                 manifest_lists: None,
+                functions: class.functions.map(check_functions).transpose()?,
+                exports: Some(exports).filter(|it| it.first_key().is_some()),
+                doc: class.doc,
+                method_docs: class.method_docs,
                 access: Some(access).filter(ClassAccess::has_rules),
                 config: check_config(class.config)?,
                 indexes: check_index_tables(class.index)?,
@@ -396,6 +415,10 @@ fn check_methods(key: &str, mut names: Vec<String>) -> Result<Vec<String>, Probl
     names.sort();
     names.dedup();
     Ok(names)
+}
+
+fn check_functions(names: Vec<String>) -> Result<FunctionList, Problem> {
+    check_methods("functions", names).map(|names| FunctionList { names })
 }
 
 /// Checks the entries of `allow.as_class`; returns them sorted and without duplicates.

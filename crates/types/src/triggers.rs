@@ -107,8 +107,8 @@ fn check_trigger_table(table: TriggerTable) -> Result<Trigger, String> {
 /// its component.
 ///
 /// # Errors
-/// `invalid-component` for a missing method, a trigger that can never fire, or a method that cannot
-/// be a tool.
+/// `invalid-component` for a missing method, a trigger that can never fire, a method that cannot be
+/// a tool, or a setting that takes a function for a method or the reverse.
 pub fn check_against_methods(
     class: &ClassName,
     settings: &ClassSettings,
@@ -126,6 +126,8 @@ pub fn check_against_methods(
             return wrong(detail).map_err(|problem| problem.hint(hint));
         }
     }
+    let receivers = settings.check_receivers(class);
+    receivers.map_err(|problem| problem.on("deploy", class))?;
     if let Some(mcp) = &settings.mcp {
         mcp.check(settings, methods).or_else(wrong)?;
     }

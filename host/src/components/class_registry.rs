@@ -13,7 +13,7 @@ use oprc_odgm::Odgm;
 use oprc_types::access::{ClassPatterns, Team};
 use oprc_types::catalog::{
     CallTarget, CatalogView, Class, ClassAccess, ClassList, ClassSettings, ConfigEntry,
-    merge_config,
+    ExportChoice, merge_config,
 };
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
@@ -40,6 +40,18 @@ pub(crate) struct LoadedClass {
     pub(crate) component: Arc<LoadedComponent>,
 }
 
+impl LoadedClass {
+    /// Returns whether the component has this method for the class, or accepts any.
+    pub(crate) fn has_method(&self, name: &str) -> bool {
+        (self.component).has_method(&self.name, &self.class.settings, name)
+    }
+
+    /// Returns whether the component's HTTP handler serves the class.
+    pub(crate) fn has_http_handler(&self) -> bool {
+        self.component.serves_http(&self.name, &self.class.settings)
+    }
+}
+
 impl Deref for LoadedClass {
     type Target = ClassDefinition;
 
@@ -59,6 +71,8 @@ pub(crate) struct ClassDefinition {
     /// The team that has deployed it, if any.
     pub(crate) team: Option<Team>,
     digest: Digest,
+    /// The exports that its manifest chooses.
+    pub(crate) exports: Option<Arc<ExportChoice>>,
     /// The origins that its guests may send HTTP requests to.
     pub(crate) egress: Arc<EgressPolicy>,
     /// The classes that its guests may use.
@@ -78,6 +92,12 @@ impl ClassDefinition {
         } else {
             &[]
         }
+    }
+
+    /// See [`ClassSettings::check_receiver`].
+    pub(crate) fn check_receiver(&self, name: &str, has_object: bool) -> Result<(), Problem> {
+        let settings = &self.class.settings;
+        settings.check_receiver(self.name.as_str(), name, has_object)
     }
 
     /// Returns whether the manifest lists `method` as read-only.
@@ -399,6 +419,7 @@ impl ClassRegistry {
             computed_fields: computed_fields(&self.odgm.catalog().view(), class),
             team: class.settings.team(),
             digest: Digest::from_bytes(&class.digest)?,
+            exports: class.settings.exports.clone().map(Arc::new),
             egress,
             access,
             config,

@@ -56,8 +56,8 @@ impl<'a> LaterCall<'a> {
     }
 }
 
-/// The digest of a component, and the names of a class and a method in it.
-type MethodKey = (Bytes, String, String);
+/// The digest of a component, and the names of a class, its chosen interface and a method.
+type MethodKey = (Bytes, String, Option<String>, String);
 
 /// The parameters of the methods that have got messages lately.
 pub(crate) struct ReceiverChecks(Cache<MethodKey, Option<Arc<ParameterTypes>>>);
@@ -118,9 +118,11 @@ impl ReceiverChecks {
     }
 
     fn parameters(&self, class: &Class, method: &Method) -> Option<Arc<ParameterTypes>> {
+        let exports = class.settings.exports.as_ref();
         let key = (
             class.digest.clone(),
             class.name.clone(),
+            exports.and_then(|exports| exports.interface.clone()),
             method.name.clone(),
         );
         self.0.get(&key).unwrap_or_else(|| {
@@ -150,6 +152,11 @@ fn check_kind(class: &Class, name: &str, receiver: Receiver<'_>) -> Result<(), P
         (Receiver::Object(_), _) if settings.is_external(name) => (
             "external",
             "send the message to the function, and pass the id of the object as an argument",
+        ),
+        (Receiver::Function, _) if !settings.is_function(name) => ("a method", on_object),
+        (Receiver::Object(_), _) if !settings.is_method(name) => (
+            "a function",
+            "send the message to the function, without an object",
         ),
         _ => return Ok(()),
     };

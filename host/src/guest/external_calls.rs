@@ -72,7 +72,7 @@ pub(crate) fn arguments(
 /// the external functions, since the caller may mean one of them.
 pub(super) fn check_exported(class: &LoadedClass, method: &MethodName) -> Result<(), Problem> {
     let external = &class.class.settings.external;
-    if external.is_empty() || class.component.has_method(&class.name, method.as_str()) {
+    if external.is_empty() || class.has_method(method.as_str()) {
         return Ok(());
     }
 

@@ -16,6 +16,7 @@ pub(super) fn method_hint(class: &Class, call: &CallContext, is_function: bool) 
         .described_methods()
         .map(|method| method.name.as_str())
         .filter(|name| !settings.is_for_sockets(name))
+        .filter(|name| settings.can_run(name, !is_function))
         .filter(|name| !is_outside || settings.is_public(name, is_function));
 
     let mut names: Vec<_> = callable.by_ref().take(LISTED_METHODS_MAX).collect();

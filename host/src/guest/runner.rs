@@ -82,7 +82,14 @@ impl GuestRunner {
             return (Err(problem), access);
         }
 
-        let is_exported = (class.component).has_method(&class.name, context.method.as_str());
+        let name = context.method.as_str();
+        let is_exported = class.has_method(name);
+        if is_exported
+            && !context.only_authorizes()
+            && let Err(problem) = class.check_receiver(name, access.object().is_some())
+        {
+            return (Err(problem), access);
+        }
         let unknown = (!is_exported).then(|| context.clone());
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
@@ -268,6 +275,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         class_version: class.class.version,
         state_version: class.class.state_version(),
         given_up: (class.class.state.as_ref()).and_then(|state| state.given_up.clone()),
+        exports: class.exports.clone(),
         method: call.method.clone(),
         payload: invoke.payload.clone(),
         form: invoke.form(),

@@ -119,7 +119,8 @@ impl StoredTurn<'_> {
             turn.record.invoke.method = exported.name.as_str().into();
         }
         let method = &turn.record.invoke.method;
-        if !class.component.has_method(&class.name, method)
+        if !class.has_method(method)
+            || !class.class.settings.is_method(method)
             || class.class.settings.is_readonly(method)
         {
             let detail =

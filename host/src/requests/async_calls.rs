@@ -112,6 +112,7 @@ pub(crate) async fn submit(
         message.set_kind(MessageKind::Workflow);
     } else {
         check_kind(&loaded, method.as_str(), MethodKind::Plain)?;
+        loaded.check_receiver(method.as_str(), object.is_some())?;
     }
     let retention_ms = client_retention_ms(&settings.limits);
     let bytes = || message.encoded_len();
@@ -179,7 +180,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     if class.settings.is_external(method.as_str()) {
         let has_object = invoke.object.is_some();
         external_calls::arguments(method, has_object, &invoke.payload, invoke.form())?;
-    } else if !loaded.component.has_method(&loaded.name, method.as_str()) {
+    } else if !loaded.has_method(method.as_str()) {
         let detail = format!("class {} has no method `{method}`", loaded.name);
         return Err(Problem::not_run(Code::NotFound, detail).public());
     }

@@ -42,6 +42,7 @@ fn text(class: &ClassDocument, stored: Option<&StorageDocument>) -> String {
     let limits = class.limits.iter().map(|(key, value)| limit(key, *value));
     let mut properties = vec![
         ("component", Some(class.digest.clone())),
+        ("interface", class.interface.clone()),
         ("canary", class.canary.as_ref().map(canary)),
         ("read-only", read_only.then_some(until)),
         (

@@ -33,12 +33,10 @@ pub(super) fn of_class(class: &ClassDocument) -> String {
     let methods = with_handlers(rows, class.generic, class.serves_http);
     let methods = exposure::appended_to(methods, class.exposure.as_ref());
 
-    let definitions = class
-        .methods
-        .iter()
-        .flat_map(|method| &method.schema.definitions);
-    let types: BTreeSet<_> = definitions
-        .map(|(name, schema)| [name.clone(), schema.to_string()])
+    let schemas = class.methods.iter().map(|it| it.schema.clone().published());
+    let types: BTreeSet<_> = schemas
+        .flat_map(|schema| schema.definitions)
+        .map(|(name, schema)| [name, schema.to_string()])
         .collect();
     if types.is_empty() {
         return methods;
@@ -52,11 +50,14 @@ fn row(method: &MethodDocument) -> [String; 2] {
         MethodDocument { external: true, .. } => "external",
         MethodDocument { task: true, .. } => "task",
         MethodDocument { workflow: true, .. } => "workflow",
+        MethodDocument { readonly: true, .. } if !method.is_method() => "read-only function",
+        _ if !method.is_method() => "function",
         MethodDocument { readonly: true, .. } => "read-only",
         MethodDocument { atomic: true, .. } => "atomic",
         _ => "read-write",
     };
-    [access.to_owned(), method.schema.to_string()]
+    let signature = method.schema.clone().published().to_string();
+    [access.to_owned(), signature]
 }
 
 fn with_handlers(rows: Vec<[String; 2]>, generic: bool, serves_http: bool) -> String {

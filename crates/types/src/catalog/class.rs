@@ -1,5 +1,7 @@
 //! A deployed class and its methods.
 
+use std::collections::BTreeMap;
+
 use super::settings::{ClassSettings, Colocation, Index};
 use super::state_shape::{STATE_VERSION_FIELD, StateShape};
 use crate::id::{ClassId, ClassName, ObjectId, prefix_slot, slot};
@@ -52,7 +54,7 @@ pub struct Class {
     /// What its objects store. `None` unless the component exports `oprc:odgm/stored-state`.
     #[prost(message, optional, tag = "13")]
     pub state: Option<StateShape>,
-    /// Its documentation; empty if the component declares none.
+    /// Its documentation, from the manifest or the component; empty if neither has any.
     #[prost(string, tag = "14")]
     pub doc: String,
     /// Since when all objects have had a lifetime (`expire_after_hours`), in milliseconds since the
@@ -114,7 +116,7 @@ pub struct Method {
     /// The manifest or the component declares it read-only.
     #[prost(bool, tag = "4")]
     pub readonly: bool,
-    /// Its documentation; empty if the component declares none.
+    /// Its documentation, from the manifest or the component; empty if neither has any.
     #[prost(string, tag = "5")]
     pub doc: String,
     /// Its types for callers, as the JSON of a [`MethodSchema`]. The WIT types are for guests.
@@ -145,7 +147,11 @@ impl Class {
             name: self.name.clone(),
             grid: self.grid.clone(),
             digest: self.digest.clone(),
-            settings: self.settings.clone(),
+            settings: ClassSettings {
+                doc: String::new(),
+                method_docs: BTreeMap::new(),
+                ..self.settings.clone()
+            },
             schedule_starts_ms: self.schedule_starts_ms.clone(),
             standby_indexes: self.standby_indexes.clone(),
             methods: Vec::new(),

@@ -220,6 +220,7 @@ impl ClassDeclaration {
             settings.check_without_component()?;
         }
         settings.add_external(methods)?;
+        settings.add_method_docs(methods)?;
         settings.use_exported_names(class, methods);
         settings.check_external(class)?;
         check_single_marks(settings)?;
@@ -321,6 +322,23 @@ mod tests {
         let expected = Manifest::parse(manifest).unwrap().settings;
         assert_ne!(class.settings, expected);
         assert_eq!(class.settings.of_manifest(), expected);
+    }
+
+    #[test]
+    fn private_methods_of_the_manifest_are_kept_for_the_next_component() {
+        let manifest = "[class]\nprivate = ['send-it']\nfunctions = ['get-all']";
+        let expected = Manifest::parse(manifest).unwrap().settings;
+        for (section, private) in [
+            (r#"{"A": {}}"#, &["send-it"][..]),
+            (
+                r#"{"A": {"methods": {"resign": {"private": true}}}}"#,
+                &["resign", "send-it"],
+            ),
+        ] {
+            let class = deploy(section, manifest).unwrap();
+            assert_eq!(class.settings.private_methods, private);
+            assert_eq!(class.settings.of_manifest(), expected);
+        }
     }
 
     #[test]

@@ -17,6 +17,7 @@ impl ClassSettings {
             public_methods: self.public_methods.clone(),
             public_functions: self.public_functions.clone(),
             public_options: self.public_options.clone(),
+            private_methods: self.private_methods.clone(),
         }));
     }
 
@@ -24,7 +25,6 @@ impl ClassSettings {
     #[must_use]
     pub fn of_manifest(&self) -> Self {
         let mut settings = self.clone();
-        settings.private_methods.clear();
         settings.has_authorize = false;
         for index in &mut settings.indexes {
             index.rules.clear();
@@ -47,6 +47,7 @@ impl ClassSettings {
             public_methods: lists.public_methods,
             public_functions: lists.public_functions,
             public_options: lists.public_options,
+            private_methods: lists.private_methods,
             ..settings
         }
     }

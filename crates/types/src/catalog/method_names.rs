@@ -81,7 +81,8 @@ impl ClassSettings {
             &mut self.private_methods,
         ];
         let tools = self.mcp.as_mut().map(|mcp| &mut mcp.tools);
-        for names in lists.into_iter().chain(tools) {
+        let functions = self.functions.as_mut().map(|it| &mut it.names);
+        for names in lists.into_iter().chain(tools).chain(functions) {
             names.iter_mut().for_each(translate);
             names.sort();
             names.dedup();

@@ -18,9 +18,11 @@ mod given_up_fields;
 mod http_settings;
 mod kept_settings;
 mod labels;
+mod manifest_exports;
 mod method_names;
 mod partition_groups;
 mod public_methods;
+mod receivers;
 mod redundancy;
 mod serving_hosts;
 mod settings;
@@ -47,9 +49,9 @@ pub use http_settings::{AssetSettings, HttpSettings};
 pub use labels::Labels;
 pub use redundancy::Redundancy;
 pub use settings::{
-    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, ManifestLists, McpObject,
-    McpTools, MethodKind, MissedRuns, OwnGrid, PublicOptions, Schedule, SocketMethods,
-    StuckTurnPolicy, Trigger, TriggerEvent,
+    ClassLimits, ClassSettings, Colocation, ExportChoice, FunctionList, Index, InstancePolicy,
+    ManifestLists, McpObject, McpTools, MethodKind, MissedRuns, OwnGrid, PublicOptions, Schedule,
+    SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
 };
 pub(crate) use state_schema::{Schema as StateSchema, Types as StoredTypes};
 pub use state_shape::{

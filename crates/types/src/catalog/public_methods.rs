@@ -1,9 +1,9 @@
 //! What outside callers may call: the code of other teams, clients with only the scope `call`, end
 //! users, and visitors. Nothing is public unless it is marked.
 //!
-//! Each export can run as a method or as a function. A function has no transaction, and ends with
-//! its caller. So a caller could keep the first effects of a method, and skip the rest. Methods and
-//! functions therefore have separate lists.
+//! By default, each export can run as a method or as a function. A function has no transaction, and
+//! ends with its caller. So a caller could keep the first effects of a method, and skip the rest.
+//! Methods and functions therefore have separate lists.
 
 use super::canary::CallTarget;
 use super::class::{Class, Method};

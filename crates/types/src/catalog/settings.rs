@@ -1,5 +1,7 @@
 //! The settings of a class, from its manifest, as the catalog stores them.
 
+use std::collections::BTreeMap;
+
 use super::class_access::ClassAccess;
 use super::class_config::ConfigEntry;
 use super::field_rule::FieldRule;
@@ -75,7 +77,7 @@ pub struct ClassSettings {
     /// What the public methods and functions allow in addition.
     #[prost(message, required, tag = "43")]
     pub public_options: PublicOptions,
-    /// The methods that the component closes to all clients, sorted.
+    /// The methods that no client can call, sorted.
     #[prost(string, repeated, tag = "44")]
     pub private_methods: Vec<String>,
     /// The component exports `oprc:odgm/authorization` for this class.
@@ -110,6 +112,45 @@ pub struct ClassSettings {
     /// Hosts and ports that the class may open sockets to.
     #[prost(string, repeated, tag = "78")]
     pub tcp_addresses: Vec<String>,
+    /// The exports that are only functions, while all others are only methods. Absent if each
+    /// export is both. `Feature::ManifestExports`.
+    #[prost(message, optional, tag = "51")]
+    pub functions: Option<FunctionList>,
+    /// Which exports of the component belong to the class; absent if the manifest does not say.
+    /// `Feature::ManifestExports`.
+    #[prost(message, optional, tag = "52")]
+    pub exports: Option<ExportChoice>,
+    /// The documentation of the class in the manifest, or empty. `Feature::ManifestExports`.
+    #[prost(string, tag = "53")]
+    pub doc: String,
+    /// The documentation of methods in the manifest, by their names as the manifest spells them.
+    /// `Feature::ManifestExports`.
+    #[prost(btree_map = "string, string", tag = "54")]
+    pub method_docs: BTreeMap<String, String>,
+}
+
+/// The exports that a manifest chooses for its class. `Feature::ManifestExports`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ExportChoice {
+    /// The interface whose functions are the methods, as the manifest spells it. Absent for all
+    /// exported functions.
+    #[prost(string, optional, tag = "1")]
+    pub interface: Option<String>,
+    /// See [`Self::uses_authorize`].
+    #[prost(bool, optional, tag = "2")]
+    pub authorize: Option<bool>,
+    /// See [`Self::uses_http_handler`].
+    #[prost(bool, optional, tag = "3")]
+    pub http_handler: Option<bool>,
+}
+
+/// The key `functions` of a manifest. An empty list differs from an absent one.
+/// `Feature::ManifestExports`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FunctionList {
+    /// The names of the exports, sorted.
+    #[prost(string, repeated, tag = "1")]
+    pub names: Vec<String>,
 }
 
 impl ClassSettings {
@@ -147,6 +188,9 @@ pub struct ManifestLists {
     pub public_functions: Vec<String>,
     #[prost(message, required, tag = "7")]
     pub public_options: PublicOptions,
+    /// `Feature::ManifestExports`.
+    #[prost(string, repeated, tag = "8")]
+    pub private_methods: Vec<String>,
 }
 
 /// What public methods and functions allow besides the synchronous call of a signed-in user. Each
@@ -436,6 +480,7 @@ impl ClassSettings {
         lists
             .into_iter()
             .chain(self.public_options.lists())
+            .chain(self.functions.as_ref().map(|it| ("functions", &it.names)))
             .chain(self.mcp.as_ref().map(|mcp| ("mcp.tools", &mcp.tools)))
     }
 
@@ -447,7 +492,7 @@ impl ClassSettings {
         names.any(|name| name.as_deref() == Some(method))
     }
 
-    /// Whether the component closes a method to all clients.
+    /// Whether the component or the manifest closes a method to all clients.
     pub fn is_private(&self, method: &str) -> bool {
         self.private_methods.iter().any(|name| name == method)
     }

@@ -4,8 +4,8 @@ use oprc_types::access::ClassPatterns;
 use std::collections::BTreeMap;
 
 use oprc_types::catalog::{
-    CatalogView, Class, Colocation, InstancePolicy, Method, MethodKind, Param, Schedule,
-    TriggerEvent,
+    CatalogView, Class, ClassSettings, Colocation, InstancePolicy, Method, MethodKind, Param,
+    Schedule, TriggerEvent,
 };
 use oprc_types::clock::now_ms;
 use oprc_types::limits::LIMIT_SETTINGS;
@@ -88,9 +88,13 @@ pub struct ClassDocument {
     /// purge, or before a restore. Deployments do not change it. Absent for end users.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
-    /// The documentation in the source; absent if the component declares none.
+    /// The documentation in the source or the manifest; absent if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doc: Option<String>,
+    /// The interface of the component whose functions are the methods, as the manifest names it;
+    /// absent if the manifest names none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interface: Option<String>,
     /// The number of the deployment, from 1.
     pub version: u64,
     /// SHA-256 of the component.
@@ -225,6 +229,7 @@ impl ClassDocument {
             class: class.name.clone(),
             identity: cluster.map(|cluster| format!("{cluster:x}-{}", class.id.0)),
             doc: non_empty(class.doc.clone()),
+            interface: (settings.exports.as_ref()).and_then(|it| it.interface.clone()),
             version: class.version,
             digest: hex(&class.digest),
             deployed_at_ms: class.deployed_at_ms,
@@ -259,8 +264,8 @@ impl ClassDocument {
                 readable: reach.readable.patterns.clone(),
                 deployable: patterns(reach.deployable.as_ref()),
             }),
-            readonly: settings.readonly.clone(),
-            atomic: settings.atomic.clone(),
+            readonly: without_private(settings, &settings.readonly),
+            atomic: without_private(settings, &settings.atomic),
             colocate: (settings.colocate() == Colocation::Prefix).then(|| "prefix".to_owned()),
             expire_after_hours: Some(settings.expire_after_hours).filter(|hours| *hours > 0),
             instances: (settings.instances() == InstancePolicy::Reused)
@@ -314,6 +319,11 @@ pub struct ReachDocument {
     /// Classes that the deployer can deploy too, so that they have the same owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployable: Option<Vec<String>>,
+}
+
+fn without_private(settings: &ClassSettings, methods: &[String]) -> Vec<String> {
+    let described = methods.iter().filter(|name| !settings.is_private(name));
+    described.cloned().collect()
 }
 
 fn trigger_fields(class: &Class) -> Vec<String> {
@@ -376,7 +386,7 @@ impl From<&Schedule> for ScheduleDocument {
 #[allow(clippy::struct_excessive_bools, reason = "the members of the JSON")]
 pub struct MethodDocument {
     pub name: String,
-    /// The documentation in the source; absent if the component declares none.
+    /// The documentation in the source or the manifest; absent if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doc: Option<String>,
     /// What callers send and get: `name`, `params`, `result`, `error` and `$defs`, with the names
@@ -402,6 +412,40 @@ pub struct MethodDocument {
     /// A worker runs it, without an object. Absent unless it is true. Workers are experimental.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub external: bool,
+    /// Whether it runs only on an object, or only without one. Absent if the manifest of the class
+    /// has no key `functions`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only: Option<OnlyAs>,
+}
+
+impl MethodDocument {
+    /// Whether the manifest lets the export run on an object.
+    pub fn is_method(&self) -> bool {
+        self.only != Some(OnlyAs::Function)
+    }
+
+    /// Whether the manifest lets the export run without an object.
+    pub fn is_function(&self) -> bool {
+        self.only != Some(OnlyAs::Method)
+    }
+}
+
+/// The one way in which an export can be called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum OnlyAs {
+    Method,
+    Function,
+}
+
+impl OnlyAs {
+    fn of(settings: &ClassSettings, name: &str) -> Option<Self> {
+        match (settings.is_method(name), settings.is_function(name)) {
+            (true, true) => None,
+            (true, false) => Some(Self::Method),
+            (false, _) => Some(Self::Function),
+        }
+    }
 }
 
 /// A parameter of a method.
@@ -434,6 +478,7 @@ pub(crate) fn methods(class: &Class) -> Vec<MethodDocument> {
         task: class.settings.kind_of(&method.name) == MethodKind::Task,
         workflow: class.settings.kind_of(&method.name) == MethodKind::Workflow,
         external: is_external(method),
+        only: OnlyAs::of(&class.settings, &method.name),
     };
     class.described_methods().map(document).collect()
 }

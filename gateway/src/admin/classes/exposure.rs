@@ -1,6 +1,6 @@
 //! What a class opens to callers that are not trusted with its data.
 
-use oprc_types::catalog::{Class, ClassSettings, Method};
+use oprc_types::catalog::{Class, ClassSettings, FunctionList, Method};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -180,6 +180,9 @@ pub(super) fn public_part(class: &Class) -> Class {
             atomic: public(&settings.atomic),
             workflows: public(&settings.workflows),
             external: public(&settings.external),
+            functions: settings.functions.as_ref().map(|it| FunctionList {
+                names: public(&it.names),
+            }),
             public_methods: settings.public_methods.clone(),
             public_functions: settings.public_functions.clone(),
             public_options: settings.public_options.clone(),

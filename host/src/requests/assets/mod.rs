@@ -119,7 +119,7 @@ impl<'a> AssetLookup<'a> {
             turns,
             request,
             folders,
-            has_handler: serving.component.serves_http(name),
+            has_handler: serving.has_http_handler(),
         })
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::Team;
-use oprc_types::catalog::{ClassAccess, ClassLimits, GivenUpFields, MethodKind};
+use oprc_types::catalog::{ClassAccess, ClassLimits, ExportChoice, GivenUpFields, MethodKind};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName};
@@ -42,6 +42,8 @@ pub struct CallContext {
     pub state_version: u32,
     /// The fields that the upgrade hook may delete without reading them. `None` allows all.
     pub given_up: Option<GivenUpFields>,
+    /// The exports that the manifest chooses for the class. `None` if it does not choose.
+    pub exports: Option<Arc<ExportChoice>>,
     /// The method's or function's name.
     pub method: MethodName,
     /// How it runs. For a task, `wall_ms` and `cpu_ms` of `limits` are those of tasks.
@@ -143,6 +145,7 @@ impl CallContext {
             class_version: 0,
             state_version: 0,
             given_up: None,
+            exports: None,
             method: MethodName::parse(method)?,
             kind: MethodKind::Plain,
             payload: Bytes::new(),

@@ -78,6 +78,7 @@ impl ClassesExport {
                 bytes_to_bytes: false,
                 is_async: false,
                 constructor: None,
+                exported_as: (String::new(), String::new()),
             };
             (name.to_owned(), export)
         };

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use oprc_types::catalog::{ClassDeclaration, Declarations, Method};
 use oprc_types::error::Problem;
-use oprc_types::id::ClassName;
 use oprc_types::version::{ClusterVersion, Feature};
 use oprc_types::wit_types::NamedItems;
 use wasmtime::Engine;
@@ -20,12 +19,13 @@ use super::c_names;
 use super::declared_classes::{CLASSES_INTERFACE, ClassesExport};
 use super::functions::{
     ExportedFunction, FunctionExport, collect_methods, convert_signature, declare_schemas,
+    describe_methods,
 };
 use super::stored_state::{STATE_INTERFACE, StateExport};
 use crate::compiler::LoadPurpose;
 use crate::error::invalid;
-use crate::imports::is_spin_interface;
-use crate::value::WitType;
+use crate::imports::{TYPED_IMPORT_HINT, is_spin_interface, is_typed_import};
+use crate::value::{TypeNames, WitType};
 
 /// The interface of a generic component, in any version 0.1.
 const HANDLER: &str = "oprc:odgm/handler@0.1.";
@@ -73,11 +73,15 @@ const SUPPORTED_IMPORTS: &[&str] = &[
 pub(crate) struct ComponentExports {
     pub(crate) declarations: Declarations,
     /// The methods for the `interface` of each declared class.
-    interfaces: BTreeMap<Option<String>, ComponentInterface>,
+    pub(super) interfaces: BTreeMap<Option<String>, ComponentInterface>,
+    /// The component says which exports belong to its classes, so a manifest cannot.
+    pub(super) declares_classes: bool,
+    /// The methods of each interface that a manifest can choose, by the full name of the interface.
+    pub(super) selectable: BTreeMap<String, ComponentInterface>,
     /// The component exports `oprc:odgm/handler`.
     pub(crate) is_generic: bool,
-    http_handler: Option<HttpHandler>,
-    authorize: Option<AuthorizeExport>,
+    pub(super) http_handler: Option<HttpHandler>,
+    pub(super) authorize: Option<AuthorizeExport>,
     pub(crate) state: Option<StateExport>,
     /// With it, the component has no methods before [`Self::add_described`].
     pub(crate) classes: Option<ClassesExport>,
@@ -109,6 +113,7 @@ pub(crate) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     let unsupported: Vec<_> = ty
         .imports(engine)
         .filter(|(_, import)| !has_only_types(&import.ty, engine))
+        .filter(|(name, import)| !is_typed_import(name, &import.ty, engine))
         .map(|(name, _)| name)
         .filter(|name| !SUPPORTED_IMPORTS.iter().any(|it| name.starts_with(it)))
         .filter(|name| !is_spin_interface(name))
@@ -120,7 +125,7 @@ pub(crate) fn check_imports(component: &Component, engine: &Engine) -> Result<()
     let detail = format!("the component imports `{names}`, which this host does not support");
     let hint = "supported are WASI 0.2 and 0.3 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
                 version 0.1 of oprc:odgm, oprc:net and oprc:primitives";
-    Err(invalid(detail).hint(hint))
+    Err(invalid(detail).hint(format!("{hint}; {TYPED_IMPORT_HINT}")))
 }
 
 /// Checks that the `active` version has the functions that a component imports.
@@ -134,6 +139,10 @@ pub(crate) fn check_import_versions(
 ) -> Result<(), Problem> {
     let ty = component.component_type();
     for (name, import) in ty.imports(engine) {
+        if is_typed_import(name, &import.ty, engine) {
+            let user = format!("a component that imports `{name:.200}`");
+            active.require(Feature::TypedCalls, &user)?;
+        }
         let ComponentItem::ComponentInstance(instance) = import.ty else {
             continue;
         };
@@ -242,9 +251,13 @@ impl ComponentExports {
             let interface = ComponentInterface::select(methods, handler, may_be_empty)?;
             interfaces.insert(name, interface);
         }
+        let declares_classes = section != Declarations::IMPLICIT || classes.is_some();
+        let selectable = selectable_interfaces(if declares_classes { &[] } else { &functions })?;
         Ok(Self {
             declarations,
             interfaces,
+            declares_classes,
+            selectable,
             is_generic: handler.is_some(),
             http_handler,
             authorize,
@@ -274,28 +287,6 @@ impl ComponentExports {
         }
         Ok(())
     }
-
-    /// Returns the HTTP handler, unless the component declares that it does not serve `class`.
-    pub(crate) fn http_handler(&self, class: &ClassName) -> Option<&HttpHandler> {
-        let is_served = self.declarations.class(class).ok()?.http.unwrap_or(true);
-        self.http_handler.as_ref().filter(|_| is_served)
-    }
-
-    /// Returns `authorize`, unless the component declares that it does not serve `class`.
-    pub(crate) fn authorize(&self, class: &ClassName) -> Option<&AuthorizeExport> {
-        let is_served = self
-            .declarations
-            .class(class)
-            .ok()?
-            .authorize
-            .unwrap_or(true);
-        self.authorize.as_ref().filter(|_| is_served)
-    }
-
-    /// Returns the methods of a class. Fails like [`Declarations::class`].
-    pub(crate) fn interface(&self, class: &ClassName) -> Result<&ComponentInterface, Problem> {
-        Ok(&self.interfaces[&self.declarations.class(class)?.interface])
-    }
 }
 
 impl ComponentInterface {
@@ -321,13 +312,32 @@ impl ComponentInterface {
     }
 
     /// Returns the catalog entries of the methods in name order. A generic component has none.
-    pub(crate) fn describe(&self) -> Vec<Method> {
+    pub(crate) fn describe(&self, type_names: &TypeNames) -> Vec<Method> {
         let Self::Typed(methods) = self else {
             return Vec::new();
         };
-        let described = methods.iter().map(|(name, it)| it.signature.describe(name));
-        described.collect()
+        describe_methods(methods, type_names)
     }
+}
+
+/// Returns the methods that each interface among `functions` has as a class of its own. There, a
+/// function needs no qualified name.
+fn selectable_interfaces(
+    functions: &[FunctionExport<'_>],
+) -> Result<BTreeMap<String, ComponentInterface>, Problem> {
+    let mut grouped = BTreeMap::<&str, Vec<_>>::new();
+    for function in functions {
+        if let Some(interface) = function.interface {
+            grouped.entry(interface).or_default().push(function);
+        }
+    }
+    let mut interfaces = BTreeMap::new();
+    for (name, own) in grouped {
+        // All functions together have passed the checks of a deployment, so a part needs none.
+        let methods = collect_methods(&own, &mut 0, LoadPurpose::Calls)?;
+        interfaces.insert(name.to_owned(), ComponentInterface::Typed(methods));
+    }
+    Ok(interfaces)
 }
 
 /// One class for each declared interface. Classes that share an interface share its methods.

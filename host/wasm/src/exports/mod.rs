@@ -2,6 +2,7 @@
 
 mod authorization;
 mod c_names;
+mod class_exports;
 mod conversion;
 mod declared_classes;
 mod functions;

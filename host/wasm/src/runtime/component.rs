@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::access::{Team, admits_no_users};
-use oprc_types::catalog::{ClassSettings, Method, MethodKind, StateShape, UPGRADE_METHOD};
+use oprc_types::catalog::{
+    ClassSettings, ExportChoice, Method, MethodKind, StateShape, UPGRADE_METHOD,
+};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
 use oprc_types::version::ClusterVersion;
@@ -28,13 +30,13 @@ use crate::exports::{
     ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, OTHER_WIT_HINT,
     StateExport, check_import_versions, check_imports, unknown_method,
 };
-use crate::imports::{missing_spin_imports, with_spin_imports};
+use crate::imports::{missing_spin_imports, with_spin_imports, with_typed_imports};
 use crate::instance::{
     InstanceRun, RunResources, RunResult, StoreData, check_request, check_result_size,
     record_version,
 };
 use crate::limits::run_metered;
-use crate::value::{CallOutput, bytes_output, list_bytes};
+use crate::value::{CallOutput, TypeNames, bytes_output, list_bytes};
 
 /// The name of the call that asks for the shape of the state. Only a deployment makes it: its
 /// context has no state version yet.
@@ -50,6 +52,8 @@ pub struct LoadedComponent {
     pub(crate) slots: u32,
     pub(crate) exports: ComponentExports,
     pub(crate) limits: RunResources,
+    /// The names of its types, which the engine does not keep.
+    pub(super) type_names: TypeNames,
     arrivals: Arrivals,
 }
 
@@ -88,15 +92,17 @@ impl LoadedComponent {
         if purpose == LoadPurpose::Deployment {
             check_imports(component, &engine)?;
         }
-        let linker = with_spin_imports(linker, component);
-        let pre = linker.and_then(|linker| linker.instantiate_pre(component));
-        let pre = pre.map_err(|error| does_not_link(&error_chain(&error)))?;
+        let unlinked = |error| does_not_link(&error_chain(&error));
+        let linker = with_spin_imports(linker, component).map_err(unlinked)?;
+        let linker = with_typed_imports(linker, component)?;
+        let pre = linker.instantiate_pre(component).map_err(unlinked)?;
         let exports = ComponentExports::find(component, &engine, declarations, purpose)?;
         Ok(Self {
             engine,
             pre,
             slots: slots_of(component),
             exports,
+            type_names: TypeNames::default(),
             arrivals: Arrivals::new(limits.scheduler.computing_max, initial_bytes_of(component)),
             limits,
         })
@@ -154,10 +160,15 @@ impl LoadedComponent {
         settings: &mut ClassSettings,
     ) -> Result<(Vec<Method>, String), Problem> {
         let declared = self.exports.declarations.class(class)?;
-        let mut methods = self.exports.interface(class)?.describe();
-        settings.has_authorize = self.exports.authorize(class).is_some();
+        self.exports.check_choice(settings)?;
+        let choice = settings.exports.as_ref();
+        let interface = self.exports.interface(class, choice)?;
+        let mut methods = interface.describe(&self.type_names);
+        settings.has_authorize = self.exports.authorize(class, choice).is_some();
         declared.apply(class, settings, &mut methods)?;
-        Ok((methods, declared.doc.clone().unwrap_or_default()))
+        let of_manifest = Some(&settings.doc).filter(|doc| !doc.is_empty());
+        let doc = of_manifest.or(declared.doc.as_ref());
+        Ok((methods, doc.cloned().unwrap_or_default()))
     }
 
     /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all
@@ -175,6 +186,12 @@ impl LoadedComponent {
         missing.chain(self.exports.warnings.clone()).collect()
     }
 
+    /// Returns the warnings about the exports that one deployment chooses for its `classes` with
+    /// this component. Each class comes with its name.
+    pub fn choice_warnings(&self, classes: &[(&str, Option<&ExportChoice>)]) -> Vec<String> {
+        self.exports.choice_warnings(classes)
+    }
+
     /// Returns the names of its classes, if it has several.
     pub fn class_names(&self) -> impl Iterator<Item = &str> {
         self.exports.declarations.fixed_names()
@@ -188,16 +205,18 @@ impl LoadedComponent {
     }
 
     /// Returns whether `class` has this method, or accepts any.
-    pub fn has_method(&self, class: &ClassName, name: &str) -> bool {
-        let Ok(ComponentInterface::Typed(methods)) = self.exports.interface(class) else {
+    pub fn has_method(&self, class: &ClassName, settings: &ClassSettings, name: &str) -> bool {
+        let interface = self.exports.interface(class, settings.exports.as_ref());
+        let Ok(ComponentInterface::Typed(methods)) = interface else {
             return self.is_generic();
         };
         methods.contains_key(name)
     }
 
     /// Returns whether the component exports a handler of `wasi:http` that serves `class`.
-    pub fn serves_http(&self, class: &ClassName) -> bool {
-        self.exports.http_handler(class).is_some()
+    pub fn serves_http(&self, class: &ClassName, settings: &ClassSettings) -> bool {
+        let choice = settings.exports.as_ref();
+        self.exports.http_handler(class, choice).is_some()
     }
 
     /// Asks the component what the objects of `class` store. `None` if it does not export
@@ -271,7 +290,8 @@ impl LoadedComponent {
             (Some(_), UPGRADE_METHOD) => return Ok(CallPlan::Upgrade),
             _ => {}
         }
-        let methods = match self.exports.interface(&call.class)? {
+        let choice = call.exports.as_deref();
+        let methods = match self.exports.interface(&call.class, choice)? {
             ComponentInterface::Generic(index) => return Ok(CallPlan::Handler(index)),
             ComponentInterface::Typed(methods) => methods,
         };
@@ -348,7 +368,7 @@ impl LoadedComponent {
                 .await?;
         }
         if let Some(asked) = call.authorization {
-            let export = self.exports.authorize(&call.class);
+            let export = self.exports.authorize(&call.class, call.exports.as_deref());
             let export = export.ok_or_else(|| admits_no_users(call.class.as_str()))?;
             // boxed, so that the futures of other calls stay small
             Box::pin(export.ask(store, instance, call, asked)).await?;

@@ -24,7 +24,8 @@ impl LoadedComponent {
     /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large`
     /// for large ones.
     pub fn check_calls(&self, class: &ClassName, settings: &ClassSettings) -> Result<(), Problem> {
-        let ComponentInterface::Typed(methods) = self.exports.interface(class)? else {
+        let interface = self.exports.interface(class, settings.exports.as_ref())?;
+        let ComponentInterface::Typed(methods) = interface else {
             return Ok(());
         };
         let bytes_max = arguments_bytes_max(&settings.limits);

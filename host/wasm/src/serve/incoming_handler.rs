@@ -131,7 +131,8 @@ impl LoadedComponent {
         request: HttpRequest,
     ) -> (Result<(), Problem>, Box<A>) {
         let access: Box<dyn ObjectAccess> = access;
-        let handler = self.exports.http_handler(&call.class);
+        let choice = call.exports.as_deref();
+        let handler = self.exports.http_handler(&call.class, choice);
         let body_bytes = request.body_bytes;
         let admitted = async {
             check_request(&call, body_bytes)?;
@@ -353,7 +354,8 @@ fn no_handler(call: &CallContext) -> Problem {
     .public()
     .hint(
         "give it one (`static fetch` in TypeScript, an ASGI application in Python, or the export \
-         wasi:http/incoming-handler@0.2.0), or call a method with POST",
+         wasi:http/incoming-handler@0.2.0, which a class with `interface` uses only with \
+         `http_handler = true`), or call a method with POST",
     )
 }
 

@@ -46,7 +46,7 @@ async fn class_has_only_its_own_methods_also_after_a_restart() {
             assert_eq!(output.payload.unwrap(), expected);
         }
         for method in ["more", "b.get", "GET"] {
-            assert!(!loaded.has_method(&class("A"), method));
+            assert!(!loaded.has_method(&class("A"), &ClassSettings::default(), method));
             call_error(&loaded, call("A", method).unwrap(), Code::NotFound).await;
         }
         fixture.runtime = runtime_in(fixture.dir.path());

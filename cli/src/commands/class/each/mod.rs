@@ -127,7 +127,7 @@ fn check_kind(class: &ClassDocument, name: &str) -> Result<()> {
             .any(|it| loose_names::compare(it, name).is_eq())
     };
     let is_listed = |names: Option<&[String]>| is_in(names.unwrap_or_default());
-    let is_function = method.is_some_and(|method| method.external)
+    let is_function = method.is_some_and(|method| method.external || !method.is_method())
         || (is_listed(class.public_functions.as_deref())
             && !is_listed(class.public_methods.as_deref()));
     let reason = if method.is_some_and(|method| method.task) {

@@ -34,7 +34,7 @@ fn methods(bytes: &[u8]) -> Option<Vec<Method>> {
     let purpose = LoadPurpose::Deployment;
     let exports =
         ComponentExports::find(&component, &ENGINE, Declarations::IMPLICIT, purpose).ok()?;
-    Some(exports.interfaces[&None].describe())
+    Some(exports.interfaces[&None].describe(&TypeNames::default()))
 }
 
 proptest! {

@@ -43,7 +43,7 @@ pub(crate) async fn write_expiring(object: &Object, key: &str, value: Value, at_
 }
 
 /// Starts a server of cluster version 32, and restarts it with the newest program.
-pub(super) async fn server_before_finalize() -> Server {
+pub(crate) async fn server_before_finalize() -> Server {
     let server = Server::prepare(Kind::Embedded);
     server.start_host_with(&[(NEWEST_VARIABLE, "32")]);
     server.ready().await;
@@ -51,7 +51,7 @@ pub(super) async fn server_before_finalize() -> Server {
     server
 }
 
-pub(super) async fn finalize(server: &Server) {
+pub(crate) async fn finalize(server: &Server) {
     eventually("the cluster is finalised", || async {
         (server.cli(&["cluster", "finalize"]).await.code == 0).then_some(())
     })

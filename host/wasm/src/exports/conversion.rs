@@ -4,15 +4,12 @@
 use std::sync::Arc;
 
 use oprc_types::error::Execution;
-use oprc_types::limits::KIB;
 use wasmtime::component::Val;
 
 use super::functions::ExportedFunction;
-use crate::instance::{StoreData, arguments_bytes_max, payload_bytes_max};
+use crate::instance::{INLINE_BYTES_MAX, StoreData, arguments_bytes_max, payload_bytes_max};
 use crate::value::{ArgumentMemory, CallOutput, Signature};
 
-/// A value of this size takes less than a time slice.
-const INLINE_BYTES_MAX: usize = 128 * KIB;
 /// What each part of a WIT value counts for.
 const PART_BYTES: usize = 4;
 

@@ -24,6 +24,8 @@ mod sockets;
 mod spin;
 mod tasks;
 mod tls;
+mod typed_calls;
+mod typed_signature;
 mod wasi_p3;
 mod workflows;
 
@@ -31,3 +33,5 @@ pub(crate) use context::identity;
 pub use events::output_piece;
 pub(crate) use linkers::Linkers;
 pub(crate) use spin::{is_spin_interface, missing_spin_imports, with_spin_imports};
+pub(crate) use typed_calls::with_typed_imports;
+pub(crate) use typed_signature::{TYPED_IMPORT_HINT, is_typed_import};

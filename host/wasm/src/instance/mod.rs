@@ -17,6 +17,7 @@ pub(crate) use event_loop::EventLoop;
 #[cfg(test)]
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
+pub(crate) use native_work::INLINE_BYTES_MAX;
 pub use refusal::is_refusal;
 pub(crate) use refusal::refusal;
 pub(crate) use run::{

@@ -4,11 +4,25 @@
 
 use std::time::Duration;
 
+use oprc_types::error::Problem;
+use oprc_types::limits::KIB;
 use tokio::time::Instant;
 
 use super::store_data::StoreData;
 
+/// The conversion of a value of this size takes less than a time slice, and needs no other thread.
+pub(crate) const INLINE_BYTES_MAX: usize = 128 * KIB;
+
 impl StoreData {
+    /// Counts `bytes` that the host occupies for the call, in place of those that it counted last.
+    ///
+    /// # Errors
+    /// `overloaded` if the class has no memory for them.
+    pub(crate) fn count_native(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.memory
+            .count_native(self.primitives.codec_bytes + bytes)
+    }
+
     /// Runs `work`, which occupies `bytes` of memory. Returns its output and its processor time.
     ///
     /// # Errors
@@ -25,10 +39,9 @@ impl StoreData {
         self.primitives.queued += since.elapsed();
 
         // Counted only now, so that a burst of logins waits instead of being refused.
-        self.memory
-            .count_native(self.primitives.codec_bytes + bytes)?;
+        self.count_native(bytes)?;
         let (output, time) = thread.run(work).await?;
-        self.memory.count_native(self.primitives.codec_bytes)?;
+        self.count_native(0)?;
 
         self.execution_time.add(time);
         self.execution_time.check(&self.call)?;

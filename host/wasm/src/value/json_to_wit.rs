@@ -32,6 +32,8 @@ pub(crate) struct ArgumentMemory {
     reserved: usize,
     /// False if the arguments are only checked. Then each list is decoded as an empty one.
     keeps_lists: bool,
+    /// True for the output of a callee, which may have gained members since its caller was built.
+    skips_unknown_members: bool,
 }
 
 impl ArgumentMemory {
@@ -41,6 +43,7 @@ impl ArgumentMemory {
             bytes_max,
             reserved: 0,
             keeps_lists: true,
+            skips_unknown_members: false,
         }
     }
 
@@ -49,6 +52,14 @@ impl ArgumentMemory {
     pub(crate) fn for_check(bytes_max: usize) -> Self {
         Self {
             keeps_lists: false,
+            ..Self::new(bytes_max)
+        }
+    }
+
+    /// Like [`Self::new`], for the result or the error of a callee.
+    pub(crate) fn for_output(bytes_max: usize) -> Self {
+        Self {
+            skips_unknown_members: true,
             ..Self::new(bytes_max)
         }
     }
@@ -155,6 +166,9 @@ fn decode_members(
     let mut values: Vec<Option<Val>> = fields.iter().map(|_| None).collect();
     for_each_child(json, |name, member| {
         let Some(index) = fields.position_like(name) else {
+            if memory.skips_unknown_members {
+                return Ok(());
+            }
             let path = parent.name(&excerpt(name)).to_string();
             let known = list_fields(fields);
             return Err(ValueError(format!(

@@ -1,4 +1,5 @@
-//! The WIT types of methods, in which each named type is replaced by its definition.
+//! The WIT types of methods, in which each named type is replaced by its definition. A definition
+//! can keep its name, which only schemas use.
 
 mod named_items;
 
@@ -62,6 +63,53 @@ impl WitType {
     /// Whether a JSON value may be omitted.
     pub fn is_option(&self) -> bool {
         matches!(self, Self::Option(_))
+    }
+
+    /// The published name of a record, variant, enum or flags type, if it has one.
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            Self::Record(fields) => fields.type_name.as_deref(),
+            Self::Variant(cases) => cases.type_name.as_deref(),
+            Self::Enum(names) | Self::Flags(names) => names.type_name.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Returns a record, variant, enum or flags type with this name. Other types cannot have one.
+    #[must_use]
+    pub fn named(mut self, name: &str) -> Self {
+        if let Some(own_name) = self.name_mut() {
+            *own_name = Some(name.into());
+        }
+        self
+    }
+
+    /// Names each record, variant, enum and flags type in this type, with one call of `next_name`
+    /// for each. A type comes before its parts, and parts are in their declared order.
+    pub fn name_all<'a>(&mut self, next_name: &mut impl FnMut() -> Option<&'a str>) {
+        if let Some(own_name) = self.name_mut() {
+            *own_name = next_name().map(Into::into);
+        }
+        let parts: Vec<&mut Self> = match self {
+            Self::List(part) | Self::Option(part) => vec![&mut **part],
+            Self::Record(fields) => fields.values_mut().collect(),
+            Self::Tuple(types) => types.iter_mut().collect(),
+            Self::Variant(cases) => cases.values_mut().flatten().collect(),
+            Self::Result(ok, err) => ok.iter_mut().chain(err).map(|ty| &mut **ty).collect(),
+            _ => Vec::new(),
+        };
+        for part in parts {
+            part.name_all(next_name);
+        }
+    }
+
+    fn name_mut(&mut self) -> Option<&mut Option<Box<str>>> {
+        match self {
+            Self::Record(fields) => Some(&mut fields.type_name),
+            Self::Variant(cases) => Some(&mut cases.type_name),
+            Self::Enum(names) | Self::Flags(names) => Some(&mut names.type_name),
+            _ => None,
+        }
     }
 }
 

@@ -1,5 +1,8 @@
 //! Derives the schema of a method from its WIT types. Arguments can have more forms than results.
 //!
+//! The name of a type is only an annotation, so it has no effect on the comparison of two versions.
+//! [`MethodSchema::published`] turns the annotations into definitions.
+//!
 //! One rule cannot be expressed: JSON Schema accepts `1.0` as an integer, but an integer of WIT is
 //! written without fraction and exponent.
 
@@ -9,8 +12,8 @@ use super::keywords::{Definitions, JsonType, Schema};
 use super::method::{MethodSchema, ParamSchema};
 use crate::wit_types::WitType;
 
-/// Every eighth level of nesting becomes a definition, because JSON parsers limit the depth of
-/// documents.
+/// A type at this level of nesting becomes a definition, because JSON parsers limit the depth of
+/// documents. See [`Depth`].
 const LEVELS_PER_DEFINITION: usize = 8;
 
 /// The largest `f32` in its shortest decimal form. As an `f64` it is slightly larger than
@@ -31,25 +34,55 @@ impl MethodSchema {
         let params = params.iter().map(|(name, ty)| ParamSchema {
             name: name.clone(),
             required: !ty.is_option(),
-            schema: converter.schema(ty, 0),
+            schema: converter.schema(ty, Depth::default()),
         });
         let params = params.collect();
 
         converter.is_argument = false;
         let (result, error) = match result {
-            Some(WitType::Result(ok, err)) => {
-                (ok.as_deref(), Some(converter.payload(err.as_deref(), 0)))
-            }
+            Some(WitType::Result(ok, err)) => (
+                ok.as_deref(),
+                Some(converter.payload(err.as_deref(), Depth::default())),
+            ),
             other => (other, None),
         };
         Self {
             name: name.to_owned(),
             params,
             untyped: false,
-            result: result.map(|ty| converter.schema(ty, 0)),
+            result: result.map(|ty| converter.schema(ty, Depth::default())),
             error,
             definitions: converter.definitions,
         }
+    }
+}
+
+/// The levels of nesting around a type.
+#[derive(Clone, Copy, Default)]
+struct Depth {
+    /// The levels in the enclosing definition, parameter or result.
+    in_definition: usize,
+    /// The same, but only those in the innermost named type.
+    in_named_type: usize,
+}
+
+impl Depth {
+    /// Returns whether `ty` becomes a definition here, and the depth of its parts.
+    ///
+    /// Only `in_named_type` decides about an anonymous type. So a named type has the same parts
+    /// wherever it occurs, and a definition has at most twice [`LEVELS_PER_DEFINITION`] levels.
+    fn enter(self, ty: &WitType) -> (bool, Self) {
+        let (levels, in_named_type) = match ty.name() {
+            Some(_) => (self.in_definition, 0),
+            None => (self.in_named_type, self.in_named_type),
+        };
+        let is_definition = levels >= LEVELS_PER_DEFINITION;
+        let outer = |levels: usize| if is_definition { 0 } else { levels };
+        let inner = Self {
+            in_definition: outer(self.in_definition) + 1,
+            in_named_type: outer(in_named_type) + 1,
+        };
+        (is_definition, inner)
     }
 }
 
@@ -59,9 +92,13 @@ struct Converter {
 }
 
 impl Converter {
-    fn schema(&mut self, ty: &WitType, depth: usize) -> Schema {
-        let schema = self.inline_schema(ty, depth + 1);
-        if depth == 0 || !depth.is_multiple_of(LEVELS_PER_DEFINITION) {
+    fn schema(&mut self, ty: &WitType, depth: Depth) -> Schema {
+        let (is_definition, inner) = depth.enter(ty);
+        let mut schema = self.inline_schema(ty, inner);
+        if let Some(name) = ty.name() {
+            schema.set_wit_name(name);
+        }
+        if !is_definition {
             return schema;
         }
         let name = format!("Part{}", self.definitions.len() + 1);
@@ -70,7 +107,7 @@ impl Converter {
         reference
     }
 
-    fn inline_schema(&mut self, ty: &WitType, depth: usize) -> Schema {
+    fn inline_schema(&mut self, ty: &WitType, depth: Depth) -> Schema {
         match ty {
             WitType::Bool => Schema::of(JsonType::Boolean),
             WitType::S8 => integer(i8::MIN, i8::MAX, "int8"),
@@ -142,7 +179,7 @@ impl Converter {
     }
 
     /// Arguments can omit fields of an option type; results contain all fields.
-    fn record(&mut self, fields: &[(String, WitType)], depth: usize) -> Schema {
+    fn record(&mut self, fields: &[(String, WitType)], depth: Depth) -> Schema {
         let mut object = Schema::closed_object();
         for (name, ty) in fields {
             let is_required = !(self.is_argument && ty.is_option());
@@ -152,7 +189,7 @@ impl Converter {
     }
 
     /// A case without a payload is a string with its name.
-    fn variant(&mut self, cases: &[(String, Option<WitType>)], depth: usize) -> Schema {
+    fn variant(&mut self, cases: &[(String, Option<WitType>)], depth: Depth) -> Schema {
         let forms = cases.iter().map(|(name, ty)| match ty {
             Some(ty) => self.case(name, Some(ty), depth),
             None => Schema {
@@ -164,13 +201,13 @@ impl Converter {
     }
 
     /// `{"name": payload}`.
-    fn case(&mut self, name: &str, ty: Option<&WitType>, depth: usize) -> Schema {
+    fn case(&mut self, name: &str, ty: Option<&WitType>, depth: Depth) -> Schema {
         let mut object = Schema::closed_object();
         object.add_member(name, self.payload(ty, depth), true);
         object
     }
 
-    fn payload(&mut self, ty: Option<&WitType>, depth: usize) -> Schema {
+    fn payload(&mut self, ty: Option<&WitType>, depth: Depth) -> Schema {
         ty.map_or_else(|| Schema::of(JsonType::Null), |ty| self.schema(ty, depth))
     }
 }

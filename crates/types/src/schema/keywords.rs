@@ -11,6 +11,9 @@ use serde_json::{Number, Value};
 /// What a reference has before the name of its definition.
 const REFERENCE_PREFIX: &str = "#/$defs/";
 
+/// The `format` of a named type of WIT. The `title` beside it is the name.
+const WIT_FORMAT: &str = "wit";
+
 /// Named types.
 pub type Definitions = BTreeMap<String, Schema>;
 
@@ -166,6 +169,20 @@ impl Schema {
     /// The name of the definition that this refers to.
     pub fn referenced_name(&self) -> Option<&str> {
         self.reference.as_ref()?.strip_prefix(REFERENCE_PREFIX)
+    }
+
+    /// The name of the WIT type that this describes, if it has one.
+    pub(super) fn wit_name(&self) -> Option<&str> {
+        let is_valid =
+            |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let is_of_wit = self.format.as_deref() == Some(WIT_FORMAT);
+        self.title.as_deref().filter(|_| is_of_wit).filter(is_valid)
+    }
+
+    /// Annotates this as the WIT type `name`, with keywords that each release accepts.
+    pub(super) fn set_wit_name(&mut self, name: &str) {
+        self.title = Some(name.to_owned());
+        self.format = Some(WIT_FORMAT.to_owned());
     }
 
     /// The values of `const` or `enum`; empty if there is neither.

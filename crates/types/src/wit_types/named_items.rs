@@ -37,6 +37,8 @@ pub struct NamedItems<T> {
     by_name: Vec<usize>,
     /// All positions, sorted so that the spellings of one name are neighbours.
     by_spelling: Vec<usize>,
+    /// The name under which schemas publish the type that has these items, if that is known.
+    pub(crate) type_name: Option<Box<str>>,
 }
 
 impl<T: Named> NamedItems<T> {
@@ -54,6 +56,7 @@ impl<T: Named> NamedItems<T> {
             items,
             by_name,
             by_spelling,
+            type_name: None,
         }
     }
 
@@ -77,6 +80,13 @@ impl<T: Named> NamedItems<T> {
             .by_name
             .binary_search_by(|&position| self.items[position].name().cmp(name));
         found.ok().map(|found| self.by_name[found])
+    }
+}
+
+impl<T> NamedItems<(String, T)> {
+    /// The values of the items in their order. The names cannot change, because they are indexed.
+    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.items.iter_mut().map(|(_, value)| value)
     }
 }
 

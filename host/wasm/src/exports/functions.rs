@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use oprc_types::catalog::ClassDeclaration;
+use oprc_types::catalog::{ClassDeclaration, Method};
 use oprc_types::error::Problem;
 use oprc_types::id::MethodName;
 use oprc_types::loose_names;
@@ -16,7 +16,8 @@ use wasmtime::component::{Component, ComponentExportIndex};
 use crate::compiler::LoadPurpose;
 use crate::error::{export_is_a_type, invalid};
 use crate::value::{
-    DeclaredTypes, NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
+    DeclaredTypes, NAMES_BYTES_MAX, Signature, TypeBudget, TypeNames, UnsupportedType, WitType,
+    convert_type,
 };
 
 /// Methods of one class.
@@ -42,6 +43,9 @@ pub(crate) struct ExportedFunction {
     pub(crate) is_async: bool,
     /// `None` unless the function is a method of a resource.
     pub(crate) constructor: Option<Constructor>,
+    /// The interface and the name under which the component exports the function. The interface is
+    /// empty for the world.
+    pub(crate) exported_as: (String, String),
 }
 
 /// The constructor that runs before a method of its resource.
@@ -134,6 +138,10 @@ pub(super) fn collect_methods(
             index: function.index,
             is_async: function.func.async_(),
             constructor,
+            exported_as: (
+                function.interface.unwrap_or_default().to_owned(),
+                function.name.clone(),
+            ),
         };
         if purpose == LoadPurpose::Deployment {
             check_method(name, &export.signature, signature_bytes)?;
@@ -209,6 +217,57 @@ pub(super) fn declare_schemas(
         return Err(invalid(detail).hint("use smaller types, or split the class into several"));
     }
     Ok(())
+}
+
+/// Returns the catalog entries of the `methods` of a class, in name order. Their schemas have the
+/// names of their types, unless the names would take the schemas over their size limit.
+pub(crate) fn describe_methods(
+    methods: &BTreeMap<String, ExportedFunction>,
+    type_names: &TypeNames,
+) -> Vec<Method> {
+    let uses: Vec<_> = methods
+        .values()
+        .map(|export| export.named_types(type_names))
+        .collect();
+    let names = type_names.distinct(&uses.iter().flatten().flatten().copied().collect());
+
+    let described = methods.iter().zip(uses).map(|((method, export), uses)| {
+        let mut uses = uses.into_iter();
+        let mut next_name = || names.get(&uses.next()??).map(String::as_str);
+        let mut signature = Signature::clone(&export.signature);
+        for ty in signature.params.values_mut().chain(&mut signature.result) {
+            ty.name_all(&mut next_name);
+        }
+        signature.describe(method)
+    });
+    let described: Vec<_> = described.collect();
+    if described.iter().map(|it| it.schema.len()).sum::<usize>() <= SCHEMAS_BYTES_MAX {
+        return described;
+    }
+    let anonymous = methods.iter().map(|(name, it)| it.signature.describe(name));
+    anonymous.collect()
+}
+
+impl ExportedFunction {
+    /// The named types of the signature, in the order of [`WitType::name_all`].
+    fn named_types(&self, type_names: &TypeNames) -> Vec<Option<usize>> {
+        let (interface, name) = &self.exported_as;
+        let own = type_names.of_function(interface, name);
+        let resource = name
+            .strip_prefix("[method]")
+            .and_then(|it| it.split_once('.'));
+        let constructor = resource.and_then(|(resource, _)| {
+            type_names.of_function(interface, &format!("[constructor]{resource}"))
+        });
+        let wraps_result = self.constructor.as_ref().is_some_and(|it| it.wraps_result);
+        let parts = [
+            constructor.map(|it| &it.params),
+            own.map(|it| &it.params),
+            own.map(|it| &it.result),
+            constructor.filter(|_| wraps_result).map(|it| &it.result),
+        ];
+        parts.into_iter().flatten().flatten().copied().collect()
+    }
 }
 
 /// Returns the signature of the method of a resource, and its constructor among `functions`.

@@ -2,9 +2,11 @@
 
 use std::cell::Cell;
 
-use exports::test::purse::money::{GuestPurse, GuestRate};
+use exports::test::purse::money::{GridError, GuestGrid, GuestPurse, GuestRate};
 use exports::test::purse::{money, prices, stock};
 use oprc::odgm::fields;
+
+use crate::test::purse::measures::{Json, Point, ShelfSpace, Size};
 
 wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:purse/shop", generate_all });
 
@@ -18,9 +20,12 @@ struct Purse {
 
 struct Rate(u32);
 
+struct Grid(Size);
+
 impl money::Guest for Shop {
     type Purse = Purse;
     type Rate = Rate;
+    type Grid = Grid;
 }
 
 impl GuestPurse for Purse {
@@ -76,13 +81,52 @@ impl GuestRate for Rate {
     }
 }
 
+impl GuestGrid for Grid {
+    fn new(cell: Size) -> Result<Self, GridError> {
+        if cell.x == 0 || cell.y == 0 {
+            return Err(GridError::EmptyCell);
+        }
+        Ok(Self(cell))
+    }
+
+    fn locate(&self, at: Point) -> Point {
+        Point {
+            x: at.x / self.0.x,
+            y: at.y / self.0.y,
+        }
+    }
+}
+
 impl stock::Guest for Shop {
+    fn reserve(note: Json, at: Point, room: Size) -> ShelfSpace {
+        ShelfSpace {
+            origin: at,
+            extent: room,
+            label: Some(note.json_text),
+        }
+    }
+
+    fn survey(stops: Vec<Point>, wanted: u64) -> stock::Level {
+        if (stops.len() as u64) < wanted {
+            stock::Level::Low
+        } else {
+            stock::Level::High
+        }
+    }
+
     fn get() -> String {
         "stock".to_owned()
     }
 }
 
 impl prices::Guest for Shop {
+    fn quote(supply: stock::Level) -> prices::Level {
+        match supply {
+            stock::Level::Low => prices::Level::High,
+            stock::Level::High => prices::Level::Low,
+        }
+    }
+
     fn get() -> String {
         "prices".to_owned()
     }

@@ -20,14 +20,25 @@ pub(crate) struct ClassInterface {
     pub(crate) methods: Vec<Method>,
 }
 
-/// An exported method, which can also be called as a function.
+impl ClassInterface {
+    /// Whether the class says which exports are functions. Its client then has a second type for
+    /// the functions. Otherwise one type serves for objects and for functions.
+    pub(super) fn has_separate_functions(&self) -> bool {
+        self.methods.iter().any(|method| method.only.is_some())
+    }
+}
+
+/// An export: a method, a function, or both.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Method {
     /// The exported name. The schema has the name in the source.
     #[serde(deserialize_with = "method_name")]
     pub(super) name: String,
-    #[serde(deserialize_with = "MethodSchema::deserialize_known")]
+    #[serde(deserialize_with = "published_schema")]
     pub(super) schema: MethodSchema,
+    /// `method` or `function`, unless the export is both.
+    #[serde(default)]
+    only: Option<String>,
     pub(super) readonly: bool,
     #[serde(default)]
     task: bool,
@@ -39,6 +50,16 @@ pub(crate) struct Method {
 }
 
 impl Method {
+    /// Whether it can be called on an object.
+    pub(super) fn is_method(&self) -> bool {
+        self.only.as_deref() != Some("function")
+    }
+
+    /// Whether it can be called without an object.
+    pub(super) fn is_function(&self) -> bool {
+        self.only.as_deref() != Some("method")
+    }
+
     /// One line of documentation, which begins with a space.
     pub(super) fn summary(&self) -> String {
         if self.doc.is_empty() {
@@ -53,6 +74,11 @@ impl Method {
 fn without_tasks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Method>, D::Error> {
     let methods = Vec::<Method>::deserialize(deserializer)?;
     Ok(methods.into_iter().filter(|method| !method.task).collect())
+}
+
+/// OpenAPI uses the same form, so both have the same names.
+fn published_schema<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MethodSchema, D::Error> {
+    MethodSchema::deserialize_known(deserializer).map(MethodSchema::published)
 }
 
 fn comment<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {

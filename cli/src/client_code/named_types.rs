@@ -275,7 +275,10 @@ impl<'a> Reader<'a> {
         let schema = declaration.reachable[own_name];
         let name = self.scope.take_numbered(&pascal_case(own_name));
         self.declared.push((declaration, name.clone()));
-        let shape = self.shape(&distinct_branches(schema), schema, &[own_name]);
+        // The cases of a flags type are a type too, which needs another name than the list.
+        let has_cases = schema.item(0).constants().len() > 1;
+        let place = format!("{own_name}{}", if has_cases { "-item" } else { "" });
+        let shape = self.shape(&distinct_branches(schema), schema, &[&place]);
         self.definitions.push(Definition {
             name: name.clone(),
             doc: description(schema),

@@ -7,7 +7,7 @@ use super::interface::{ClassInterface, Method};
 use super::json_rule;
 use super::named_types::NamedTypes;
 use super::names::{Scope, pascal_case, snake_case};
-use super::template::{Template, take_class_name};
+use super::template::{Template, client_name, take_class_name};
 use super::text::{joined, quoted};
 use super::types::{Definition, Member, Presence, Shape, Signature, Type};
 
@@ -15,6 +15,16 @@ const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.py"),
     types: "# types\n\n\n",
     methods: "    # methods\n\n",
+    separate_functions: &[
+        (
+            "MyClass:\n        \"\"\"The functions",
+            "MyClassFunctions:\n        \"\"\"The functions",
+        ),
+        (
+            "MyClass(self, \"functions\"",
+            "MyClassFunctions(self, \"functions\"",
+        ),
+    ],
     escape: |doc| doc.replace('\\', "\\\\").replace('"', "\\\""),
 };
 
@@ -65,7 +75,7 @@ pub(crate) fn python_client(interface: &ClassInterface) -> String {
     }
 
     let mut scope = Scope::new(&[KEYWORDS, TYPES_IN_HINTS].concat());
-    let mut methods = String::new();
+    let (mut methods, mut functions) = (String::new(), String::new());
     for (method, signature) in interface.methods.iter().zip(&types.signatures) {
         let name = scope.take(snake_case(&method.schema.name));
         let failure = globals.take_numbered(&format!("{}Failure", pascal_case(&name)));
@@ -76,9 +86,31 @@ pub(crate) fn python_client(interface: &ClassInterface) -> String {
                 "class {failure}(CallError):\n{doc}\n    error: {error}\n\n\n"
             ));
         }
-        methods += &method_text(method, signature, &name, &failure);
+        let text = method_text(method, signature, &name, &failure);
+        methods.extend(method.is_method().then_some(text.as_str()));
+        functions.extend(method.is_function().then_some(text.as_str()));
+    }
+    if interface.has_separate_functions() {
+        definitions.push(functions_class(interface, &class, &functions));
     }
     TEMPLATE.fill(interface, &class, &definitions.concat(), &methods)
+}
+
+/// The class with the `functions`, which sends its calls through an instance of `class`.
+fn functions_class(interface: &ClassInterface, class: &str, functions: &str) -> String {
+    let client = client_name(interface);
+    format!(
+        r#"class {class}Functions:
+    """The exported functions. Each raises `CallError` if it fails."""
+
+    def __init__(
+        self, client: {client}, target: str, timeout: float, idempotency_key: str | None
+    ) -> None:
+        self._call = {class}(client, target, timeout, idempotency_key)._call
+
+{functions}
+"#
+    )
 }
 
 /// `undefined` are the types that do not exist yet when Python evaluates this one.

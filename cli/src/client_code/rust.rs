@@ -19,6 +19,16 @@ const TEMPLATE: Template = Template {
     ),
     types: "// types\n\n",
     methods: "    // methods\n\n",
+    separate_functions: &[
+        (
+            "functions(&self) -> MyClass",
+            "functions(&self) -> MyClassFunctions",
+        ),
+        (
+            r#"self.target("classes/class-name/functions".to_owned(), false)"#,
+            r#"MyClassFunctions(self.target("classes/class-name/functions".to_owned(), false))"#,
+        ),
+    ],
     escape: str::to_owned,
 };
 
@@ -105,16 +115,42 @@ pub(crate) fn rust_client(interface: &ClassInterface) -> String {
     }
 
     let mut scope = Scope::new(&[KEYWORDS, METHOD_NAMES].concat());
-    let mut methods = String::new();
+    let (mut methods, mut functions) = (String::new(), String::new());
     for (method, signature) in interface.methods.iter().zip(&types.signatures) {
         let name = scope.take(snake_case(&method.schema.name));
-        methods += &writer.method(method, signature, &name);
+        if method.is_method() {
+            methods += &writer.method(method, signature, &name, "self");
+        }
+        if method.is_function() {
+            functions += &writer.method(method, signature, &name, "self.0");
+        }
+    }
+    if interface.has_separate_functions() {
+        definitions.push(functions_type(&class, &functions));
     }
 
     for (text, name) in &writer.literals {
         definitions.push(format!("literal!({name} = {text:?});\n\n"));
     }
     TEMPLATE.fill(interface, &class, &definitions.concat(), &methods)
+}
+
+/// The type with the `functions`, which sends its calls through a value of the type `class`.
+fn functions_type(class: &str, functions: &str) -> String {
+    format!(
+        "/// The exported functions.
+#[derive(Debug, Clone)]
+pub struct {class}Functions({class});
+
+impl {class}Functions {{
+{functions}    /// See [`{class}::with_idempotency_key`].
+    pub fn with_idempotency_key(self, key: &str) -> Self {{
+        Self(self.0.with_idempotency_key(key))
+    }}
+}}
+
+"
+    )
 }
 
 /// Writes types and methods.
@@ -317,7 +353,14 @@ impl<'de> Deserialize<'de> for {name} {{
         }
     }
 
-    fn method(&mut self, method: &Method, signature: &Signature, name: &str) -> String {
+    /// `sender` is the expression for the value that sends the call.
+    fn method(
+        &mut self,
+        method: &Method,
+        signature: &Signature,
+        name: &str,
+        sender: &str,
+    ) -> String {
         let mut doc = vec![method.summary()];
         let mut scope = Scope::new(&[KEYWORDS, &["to_json"]].concat());
         let mut params = vec!["&self".to_owned()];
@@ -365,7 +408,7 @@ impl<'de> Deserialize<'de> for {name} {{
         }
         format!(
             "{}    pub async fn {name}({}) -> Result<{value}, CallError> {{\n        \
-             self.{call}\n    }}\n\n",
+             {sender}.{call}\n    }}\n\n",
             doc_comment("    ", &doc.join("\n\n")),
             params.join(", "),
         )

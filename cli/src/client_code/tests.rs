@@ -66,6 +66,53 @@ fn external_function_takes_any_arguments() {
     assert!(rust_client(&class).contains("fn f(&self, arguments: impl Serialize)"));
 }
 
+#[test]
+fn export_is_offered_only_as_what_its_class_declares() {
+    let export = |name: &str, only: &str| {
+        let schema = json!({ "name": name });
+        json!({ "name": name, "only": only, "schema": schema, "readonly": false })
+    };
+    let methods = [export("add", "method"), export("top", "function")];
+    let class = json!({ "class": "Meter", "version": 1, "methods": methods });
+    let class = interface(&class.to_string());
+    // Each text must come after the one before it.
+    let python = [
+        "class MeterFunctions:",
+        "def top(",
+        "class MeterClient:",
+        "return MeterFunctions(",
+        "class Meter:",
+        "def add(",
+    ];
+    let rust = [
+        "impl MeterFunctions {",
+        "fn top(",
+        "self.0.call_method(",
+        "-> MeterFunctions {",
+        "impl Meter {",
+        "fn add(",
+    ];
+    let typescript = [
+        "interface Meter {",
+        " add(",
+        "interface MeterFunctions {",
+        " top(",
+        "interface Classes {",
+        "{ methods: Meter; functions: MeterFunctions }",
+    ];
+    for (code, texts) in [
+        (python_client(&class), python),
+        (rust_client(&class), rust),
+        (typescript_client(&class), typescript),
+    ] {
+        let positions = texts.map(|text| code.find(text).expect(text));
+        assert!(positions.is_sorted(), "{code}");
+        for name in [" add(", " top("] {
+            assert_eq!(code.matches(name).count(), 1, "{name} in {code}");
+        }
+    }
+}
+
 fn record(member: &str, schema: &Value) -> Value {
     json!({
         "type": "object", "properties": { member: schema },

@@ -82,7 +82,7 @@ pub(super) enum Shape {
 
 impl Shape {
     /// Whether this is the record `result`, except that null members may be left out. A record of
-    /// WIT differs so between arguments and results.
+    /// WIT that was deployed without its name differs so between arguments and results.
     pub(super) fn is_argument_form_of(&self, result: &Self) -> bool {
         let Self::Record {
             members,

@@ -93,6 +93,9 @@ pub(crate) fn typescript_client(interface: &ClassInterface) -> String {
     let ClassInterface { class, version, .. } = interface;
     let mut globals = Scope::new(GLOBAL_NAMES);
     let class_type = globals.take(pascal_case(class));
+    let functions_type = interface
+        .has_separate_functions()
+        .then(|| globals.take(format!("{class_type}Functions")));
     let undefined = Type::Named("undefined".to_owned());
     let types = NamedTypes::new(interface, &mut globals, Some(undefined));
 
@@ -108,22 +111,28 @@ pub(crate) fn typescript_client(interface: &ClassInterface) -> String {
     parts.extend(definitions.iter().map(|it| definition(it, definitions)));
 
     let mut scope = Scope::new(METHOD_NAMES);
-    let methods = interface.methods.iter().zip(&types.signatures);
-    let methods = methods.map(|(method, signature)| {
-        method_text(
-            method,
-            signature,
-            &scope.take(camel_case(&method.schema.name)),
-        )
-    });
+    let (mut methods, mut functions) = (Vec::new(), Vec::new());
+    for (method, signature) in interface.methods.iter().zip(&types.signatures) {
+        let name = scope.take(camel_case(&method.schema.name));
+        let text = method_text(method, signature, &name);
+        methods.extend(method.is_method().then(|| text.clone()));
+        functions.extend(method.is_function().then_some(text));
+    }
     parts.push(format!(
         "{}export interface {class_type} {{\n{}}}\n",
         doc_comment("", &interface.doc),
-        joined(methods, "\n")
+        methods.join("\n")
     ));
+    let mut members = vec![format!("methods: {class_type}")];
+    if let Some(name) = functions_type {
+        let functions = functions.join("\n");
+        parts.push(format!("export interface {name} {{\n{functions}}}\n"));
+        members.push(format!("functions: {name}"));
+    }
     parts.push(format!(
-        "export interface Classes {{\n  {}: {{ methods: {class_type} }};\n}}\n",
-        key(class)
+        "export interface Classes {{\n  {}: {{ {} }};\n}}\n",
+        key(class),
+        members.join("; ")
     ));
     parts.join("\n")
 }

@@ -61,7 +61,7 @@ export type ClassClient<C> =
   C extends Constructor<infer T>
     ? ((id: string) => Methods<T>) & Methods<C, "fetch" | "upgradeState">
     : C extends { methods: infer Generated }
-      ? ((id: string) => Generated) & Generated
+      ? ((id: string) => Generated) & (C extends { functions: infer Own } ? Own : Generated)
       : never;
 
 /**

@@ -15,7 +15,7 @@ fn client_is_printed_without_a_file() {
             ("ts", "increment(by: bigint): Promise<bigint>"),
             (
                 "rust",
-                "pub async fn increment(&self, by: u64) -> Result<u64, CallError>",
+                "pub async fn increment(&self, by: i64) -> Result<i64, CallError>",
             ),
             ("python", "def increment(self, by: int) -> int:"),
         ] {

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! `MyClassClient::new("http://127.0.0.1:8080").object("alice")` has the methods of an object, and
-//! `functions()` the same methods without an object.
+//! `functions()` has the functions, which run without an object.
 #![allow(dead_code, unused_macros)]
 
 use std::collections::BTreeMap;

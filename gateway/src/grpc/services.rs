@@ -139,6 +139,8 @@ fn reflection() -> Result<Router, Error> {
         Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // the details of errors, which no message of a service refers to
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
     let routes = Routes::from(Router::new())
         .add_service(builder().build_v1()?.max_decoding_message_size(PUBLIC))

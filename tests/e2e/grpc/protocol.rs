@@ -1,10 +1,15 @@
 //! The gRPC protocol: deadlines, health checks, reflection, and requests that are unknown or
 //! damaged.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use futures::future::join_all;
 use oprc_tests::grpc::pb::{self, invocation_service_client::InvocationServiceClient};
 use oprc_tests::grpc::{Grpc, call};
 use oprc_tests::{Class, Server, both, embedded, guests, seed};
+use prost::Message as _;
+use prost_types::FileDescriptorProto;
 use rand::Rng as _;
 use serde_json::json;
 use tonic::Code;
@@ -17,7 +22,13 @@ use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 both!(deadlines);
-embedded!(health, reflection, unknown, random_bytes);
+embedded!(
+    health,
+    reflection,
+    reflection_has_the_details_of_errors,
+    unknown,
+    random_bytes
+);
 
 const INVOKE: &str = "/oprc.v1.InvocationService/Invoke";
 
@@ -143,6 +154,56 @@ async fn reflection(server: Server) {
         matches!(answer, Some(MessageResponse::FileDescriptorResponse(_))),
         "{answer:?}"
     );
+}
+
+/// A client needs the file that declares the type of a detail, and all files which that imports.
+async fn reflection_has_the_details_of_errors(server: Server) {
+    let limits = "[class.limits]\nrate = 1\nburst = 2";
+    let class = Class::deploy(&server, "Details", guests::prober(), limits).await;
+    let grpc = Grpc::to(&server).await;
+    // The first calls trap, and the others exceed the rate.
+    let calls = (0..10).map(|_| grpc.invoke(call(&class, Some("o"), "explode", &json!({}))));
+    let mut names = BTreeSet::new();
+    for result in join_all(calls).await {
+        let status = tonic_types::Status::decode(result.unwrap_err().details()).unwrap();
+        let urls = status.details.iter().map(|detail| &detail.type_url);
+        names.extend(urls.map(|url| url.rsplit('/').next().unwrap().to_owned()));
+    }
+    let documented = [
+        "google.rpc.DebugInfo",
+        "google.rpc.ErrorInfo",
+        "google.rpc.RetryInfo",
+        "oprc.v1.Problem",
+    ];
+    assert_eq!(names, documented.map(str::to_owned).into());
+
+    for name in names {
+        let file = reflected_file(&grpc, MessageRequest::FileContainingSymbol(name.clone())).await;
+        let mut messages = file.message_type.iter();
+        assert!(messages.any(|it| format!("{}.{}", file.package(), it.name()) == name));
+        let mut imports = file.dependency;
+        while let Some(import) = imports.pop() {
+            let file = reflected_file(&grpc, MessageRequest::FileByFilename(import.clone())).await;
+            assert_eq!(file.name(), import);
+            imports.extend(file.dependency);
+        }
+    }
+}
+
+async fn reflected_file(grpc: &Grpc, wanted: MessageRequest) -> FileDescriptorProto {
+    let request = ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(wanted),
+    };
+    let mut reflection = ServerReflectionClient::new(grpc.channel.clone());
+    let responses = reflection.server_reflection_info(futures::stream::iter([request]));
+    let response = responses.await.unwrap().into_inner().message().await;
+    match response.unwrap().unwrap().message_response {
+        Some(MessageResponse::FileDescriptorResponse(found)) => {
+            FileDescriptorProto::decode(&found.file_descriptor_proto[0][..]).unwrap()
+        }
+        other => panic!("a file: {other:?}"),
+    }
 }
 
 /// Unknown methods get a gRPC status. Requests that are not gRPC get an HTTP status.

@@ -17,7 +17,9 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         {
             return not_found(problem);
         }
-        "object-too-large" => "print single fields with `oprc get CLASS/ID FIELD`",
+        "object-too-large" => {
+            "`oprc get CLASS/ID` shows its fields page by page, and with --all at once"
+        }
         "unauthenticated" if names_rest(server_hint) => {
             "pass an API key with --key-file or OPRC_KEY; an administrator creates one with `oprc key create`"
         }
@@ -66,7 +68,7 @@ fn not_found(problem: &Problem) -> String {
         .member("detail")
         .starts_with("the object has no field")
     {
-        return "without a field, `oprc get` shows all of them; each entry of a map or list is a field".to_owned();
+        return "without a field, `oprc get` lists the fields; each entry of a map or list is a field".to_owned();
     }
     format!("`oprc ls {}` lists the objects of the class", subject.class)
 }

@@ -155,8 +155,9 @@ pub(crate) async fn read_object(
         let detail = format!(
             "the object has more than {OBJECT_READ_FIELDS_MAX} fields or {OBJECT_READ_BYTES_MAX} bytes"
         );
-        return Err(Problem::new(Code::ObjectTooLarge, detail)
-            .hint("list its fields page by page: GET .../objects/{id}/fields"));
+        let hint = "list its fields page by page: with GET .../objects/{id}/fields, with \
+                    ListFields over gRPC, or with `oprc get --limit N` or `oprc get --all`";
+        return Err(Problem::new(Code::ObjectTooLarge, detail).hint(hint));
     }
     Ok(Object {
         tag: snapshot.head.tag,

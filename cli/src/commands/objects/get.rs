@@ -1,4 +1,7 @@
 //! `oprc get`: shows an object with its fields, or prints one field.
+//!
+//! The table of an object that is too large for one response has a page of the fields. A program
+//! would take such a page for the whole object, so JSON has a page only if a flag asks for one.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,8 +13,11 @@ use oprc_gateway::documents::ObjectDocument;
 use oprc_odgm::ObjectPart;
 use oprc_types::id::FieldKey;
 use oprc_types::json::write_value;
-use serde_json::value::RawValue;
+use oprc_types::limits::PAGE_ITEMS_DEFAULT;
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
+use super::field_pages::{FieldPages, until_unchanged};
 use super::set::ValueForm;
 use crate::arguments::address::{Address, ObjectAddress};
 use crate::arguments::consistency::Consistency;
@@ -23,14 +29,29 @@ use crate::failure::{Failure, Result, during};
 use crate::terminal::message;
 use crate::terminal::output::{self, Format};
 
+const EXAMPLES: &str = "Examples:
+  oprc get Counter/alice
+  oprc get Counter/alice count
+  oprc get Meter/acme --prefix events/ --limit 20
+  oprc get Meter/acme --all --output json";
+
+const BUSY_OBJECT_HINT: &str =
+    "read it page by page with --limit and --cursor; the pages can then be of different versions";
+
 /// `oprc get`.
 #[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct GetArgs {
     /// The object
     #[arg(value_name = "CLASS/ID")]
     pub(crate) address: ObjectAddress,
     /// Print only this field, as the bytes that are stored
     pub(crate) field: Option<FieldKey>,
+    #[command(flatten)]
+    page: PageArgs,
+    /// Show all fields, also of an object with more than 1,000 fields or 1 MiB
+    #[arg(long, conflicts_with_all = ["field", "limit", "cursor"])]
+    all: bool,
     /// Consistency of the read [default: the gateway's default]
     #[arg(long, value_name = "CONSISTENCY")]
     pub(crate) consistency: Option<Consistency>,
@@ -43,6 +64,37 @@ pub(crate) struct GetArgs {
     pub(crate) backups: Option<PathBuf>,
 }
 
+/// The flags that select some of the fields.
+#[derive(Debug, Args)]
+#[group(id = "page", multiple = true, conflicts_with_all = ["field", "at"])]
+struct PageArgs {
+    /// Only fields whose keys begin with this
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<FieldKey>,
+    /// Maximum number of fields [default: all of a small object, or else 100]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+    /// Continue after the page that printed this cursor
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]
+    cursor: Option<String>,
+}
+
+/// Some fields of an object. The server refuses `next` in a write, so this document cannot replace
+/// the object by mistake.
+#[derive(Serialize)]
+struct PageDocument<'a> {
+    #[serde(flatten)]
+    object: ObjectDocument<'a>,
+    /// The cursor of the next page; null on the last page.
+    next: Option<&'a str>,
+}
+
+impl PageArgs {
+    fn is_empty(&self) -> bool {
+        self.prefix.is_none() && self.limit.is_none() && self.cursor.is_none()
+    }
+}
+
 pub(crate) async fn run(command: Remote<GetArgs>) -> Result<()> {
     match command.args.at {
         Some(time) => show_past(&command.args, time, command.client.output).await,
@@ -51,13 +103,21 @@ pub(crate) async fn run(command: Remote<GetArgs>) -> Result<()> {
 }
 
 async fn show_current(client: &Client, args: GetArgs) -> Result<()> {
+    if args.all || !args.page.is_empty() {
+        return show_listing(client, &args).await;
+    }
     let object = args.address.path(&[]);
     let request = match &args.field {
         Some(field) => client.get(&field_path(&object, field)?).accept(OCTETS),
         None => client.get(&object),
     };
     let request = request.query("consistency", args.consistency);
-    let response = request.send().await?;
+    let response = match request.send().await {
+        Err(failure) if failure.code() == "object-too-large" && !client.prints_json => {
+            return show_listing(client, &args).await;
+        }
+        response => response?,
+    };
     client.note_staleness(args.consistency, &response);
     match args.field {
         Some(_) if client.prints_json => output::json(&json_form(&response.body)?),
@@ -67,14 +127,72 @@ async fn show_current(client: &Client, args: GetArgs) -> Result<()> {
     }
 }
 
+/// Shows the fields that the flags select. Without any flag, that is the first page.
+async fn show_listing(client: &Client, args: &GetArgs) -> Result<()> {
+    let pages = read_listing(client, args).await?;
+    client.note_staleness(args.consistency, &pages.first);
+    let fields = pages.fields.iter().map(|it| (&*it.key, &*it.value.0));
+    let fields: BTreeMap<&str, &RawValue> = fields.collect();
+    let object = ObjectDocument {
+        class: args.address.class.as_str().into(),
+        id: args.address.object.as_str().into(),
+        version: pages.version()?,
+        fields: to_raw_value(&fields).map_err(during("converting the fields to JSON"))?,
+    };
+    if args.all && args.page.is_empty() {
+        return client.print(&object, &text(&object)?);
+    }
+
+    let next = pages.next.as_deref();
+    let title = format!("{}, {} of its fields", title(&object), fields.len());
+    client.print(&PageDocument { object, next }, &with_table(title, &fields))?;
+    if let Some(next) = next {
+        client.note(&format!(
+            "there are more fields: use --all, raise --limit, or continue with --cursor {next}"
+        ));
+    }
+    Ok(())
+}
+
+async fn read_listing(client: &Client, args: &GetArgs) -> Result<FieldPages> {
+    let listing = client
+        .get(&args.address.path(&["fields"]))
+        .query("prefix", &args.page.prefix)
+        .query("consistency", args.consistency);
+    if args.all {
+        let ObjectAddress { class, object } = &args.address;
+        let read = || FieldPages::read_all(&listing);
+        return until_unchanged(&format!("{class}/{object}"), BUSY_OBJECT_HINT, read).await;
+    }
+    let cursor = args.page.cursor.as_deref();
+    match args.page.limit {
+        Some(limit) => FieldPages::read_up_to(&listing, cursor, limit as usize).await,
+        // A single request, so that large values do not flood the terminal.
+        None => FieldPages::read_page(&listing, cursor, PAGE_ITEMS_DEFAULT).await,
+    }
+}
+
 fn text(object: &ObjectDocument<'_>) -> Result<String> {
-    let title = format!("{}/{} version {}", object.class, object.id, object.version);
     let fields: BTreeMap<String, &RawValue> = parse_json(object.fields.get().as_bytes())?;
     if fields.is_empty() {
-        return Ok(format!("{title}, no fields"));
+        return Ok(format!("{}, no fields", title(object)));
     }
-    let rows = fields.into_iter().map(|(key, value)| [key, shown(value)]);
-    Ok(title + "\n\n" + &output::table(["field", "value"], rows))
+    Ok(with_table(title(object), &fields))
+}
+
+fn title(object: &ObjectDocument<'_>) -> String {
+    format!("{}/{} version {}", object.class, object.id, object.version)
+}
+
+/// The title, and below it the table of the fields if there are any.
+fn with_table(title: String, fields: &BTreeMap<impl AsRef<str>, &RawValue>) -> String {
+    if fields.is_empty() {
+        return title;
+    }
+    let rows = fields
+        .iter()
+        .map(|(key, value)| [key.as_ref().to_owned(), shown(value)]);
+    title + "\n\n" + &output::table(["field", "value"], rows)
 }
 
 /// Shows the object as the backups and their archive have it, in the same forms as the current one.

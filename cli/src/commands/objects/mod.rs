@@ -1,5 +1,6 @@
 //! The commands that call, read, write and observe objects.
 
+pub(crate) mod field_pages;
 pub(crate) mod get;
 pub(crate) mod invoke;
 pub(crate) mod logs;

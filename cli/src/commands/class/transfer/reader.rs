@@ -9,12 +9,11 @@ use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
 use super::line::{Line, ObjectLines};
 use crate::arguments::address::class_path;
 use crate::client::{Client, Request, Response, parse_json, retried};
+use crate::commands::objects::field_pages::until_unchanged;
 use crate::failure::{Failure, Result};
 
 /// How long a request is repeated while the server restarts, elects a leader or is overloaded.
 const RETRY_TIME: Duration = Duration::from_secs(30);
-/// How often an object of several pages is read, if it changes between them.
-const ATTEMPTS: usize = 20;
 /// A line ends with the page that brings it to this size. Even if that page consists of escapes,
 /// the line stays below the 16 MiB that `duckdb` accepts by default.
 const LINE_BYTES: usize = MIB;
@@ -41,17 +40,12 @@ pub(super) async fn read_object(
     class: &ClassName,
     id: &ObjectId,
 ) -> Result<Option<ObjectCopy>> {
-    for _ in 0..ATTEMPTS {
-        match read_pages(client, class, id).await {
-            Err(failure) if failure.code() == "version-mismatch" => {}
-            Err(failure) if failure.code() == "not-found" => return Ok(None),
-            result => return result.map(Some),
-        }
+    let hint = "stop its writes for this time, with `oprc class read-only CLASS on`";
+    let read = || read_pages(client, class, id);
+    match until_unchanged(&format!("{class}/{id}"), hint, read).await {
+        Err(failure) if failure.code() == "not-found" => Ok(None),
+        result => result.map(Some),
     }
-    Err(Failure::Unsuccessful(
-        format!("{class}/{id} is large, and has changed during {ATTEMPTS} attempts to read it"),
-        "stop its writes for this time, with `oprc class read-only CLASS on`",
-    ))
 }
 
 /// Reads all pages. Fails with `version-mismatch` if the object changes after the first.

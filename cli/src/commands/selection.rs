@@ -3,6 +3,7 @@
 
 use clap::Args;
 use oprc_types::id::ClassName;
+use oprc_types::indexes::parse_condition;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -10,17 +11,52 @@ use serde_json::{Value, json};
 
 use crate::arguments::address::class_path;
 use crate::client::{Client, Request, Walk, WalkItem};
+use crate::quoting::shell_word;
 
 /// The flags that select objects.
 #[derive(Debug, Args)]
 pub(super) struct SelectionArgs {
     /// Only objects that meet the condition, such as 'status=open', 'due<5', 'tags@=red' (has the
     /// element) or 'name~=ben le' (has words that begin with these); can be repeated
-    #[arg(long = "where", value_name = "CONDITION")]
+    #[arg(long = "where", value_name = "CONDITION", value_parser = single_condition)]
     conditions: Vec<String>,
     /// Only objects that pass this filter of a JSON query, which can have $or and $not
     #[arg(long, value_name = "JSON", value_parser = parse_filter)]
     filter: Option<Box<RawValue>>,
+}
+
+/// Refuses conditions that are joined as in SQL, and shows the flags for them. The server checks
+/// any other text.
+fn single_condition(text: &str) -> Result<String, String> {
+    if parse_condition(text).is_ok() {
+        return Ok(text.to_owned());
+    }
+    let is_or = |word: &str| word.eq_ignore_ascii_case("or") || word == "||";
+    let is_and = |word: &str| word.eq_ignore_ascii_case("and") || word == "&&";
+    // After the last operator, these words are a part of a value.
+    let (joined, _) = text.rsplit_once(['=', '<', '>']).unwrap_or_default();
+    if joined.split(' ').any(is_or) {
+        let example = r#"'{"$or": [{"status": "late"}, {"total": {"gt": 100}}]}'"#;
+        return Err(format!(
+            "alternatives need a filter, such as --filter {example}"
+        ));
+    }
+    if !joined.split(' ').any(is_and) {
+        return Ok(text.to_owned());
+    }
+    let words: Vec<&str> = text.split(' ').collect();
+    let parts = words.split(|word| is_and(word));
+    let parts: Vec<String> = parts.map(|words| words.join(" ")).collect();
+    if parts.iter().any(|part| parse_condition(part).is_err()) {
+        return Err(
+            "repeat the flag for each condition, without spaces around the operator, as \
+                    in --where status=open --where 'due<5'; a value can be a JSON string"
+                .to_owned(),
+        );
+    }
+    let flags = parts.iter().map(|it| format!("--where {}", shell_word(it)));
+    let flags = flags.collect::<Vec<_>>().join(" ");
+    Err(format!("repeat the flag for each condition: {flags}"))
 }
 
 fn parse_filter(text: &str) -> Result<Box<RawValue>, String> {
@@ -91,5 +127,36 @@ impl<'a> Selection<'a> {
     /// Walks over the matches that follow the id `after`.
     pub(super) fn walk_after(&self, after: &str) -> Walk<'a> {
         self.walk(&json!({})).after_id(after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn joined_conditions_get_the_right_flags() {
+        for (text, hint) in [
+            ("a>1 AND b<2", "--where 'a>1' --where 'b<2'"),
+            ("a>1 && name=Ann Lee", "--where 'name=Ann Lee'"),
+            ("a = 1 and b = 2", "without spaces around the operator"),
+            ("a=1 OR b=2 AND c=3", "--filter"),
+        ] {
+            let error = single_condition(text).unwrap_err();
+            assert!(error.contains(hint), "{error}");
+        }
+    }
+
+    #[test]
+    fn value_can_have_the_words_and_and_or() {
+        for text in [
+            "title=war and peace",
+            "title~=this or that",
+            "a='b or c'",
+            r#"a="1 and b=2""#,
+        ] {
+            assert_eq!(single_condition(text).as_deref(), Ok(text));
+        }
     }
 }

@@ -120,7 +120,8 @@ pub fn parse_condition(text: &str) -> Result<Condition, Problem> {
         let shown: String = text.chars().take(64).collect();
         let hint = format!(
             "write a field, one of {symbols}, and one value without spaces around it, as in status=open; \
-             any text can be written as a JSON string, as in name=\" <a>\""
+             any text can be written as a JSON string, as in name=\" <a>\"; \
+             repeat `where` for each further condition"
         );
         return Err(
             Problem::new(Code::Invalid, format!("{shown:?} is not a condition")).hint(hint),

@@ -60,7 +60,7 @@ export class FieldTable {
         earlier.has(key) || this.#list.insertBefore(element, this.#list.children[at] ?? null),
     );
     const missing = "This object has no state yet. Its first committed write creates it.";
-    this.version.textContent = tag ? `Version ${tag.match(/\d+(?="$)/)}` : missing;
+    this.version.textContent = tag ? `Version ${tag.match(/(?<=\.)\d+/)}` : missing;
     this.#note.textContent = next
       ? `These are the first ${FIELDS_MAX} fields.`
       : rows.length

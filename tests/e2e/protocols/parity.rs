@@ -185,9 +185,18 @@ fn cases() -> Vec<Case> {
             ..of(Code::IdempotencyMismatch, "add", json!({ "by": 2 }))
         },
     ];
+    cases.push(query_without_index());
     cases.extend(reads());
     cases.extend(nested());
     cases
+}
+
+fn query_without_index() -> Case {
+    let request = json!({ "where": { "author": "ann" } }).to_string();
+    Case {
+        class: "searcher",
+        ..of(Code::MissingIndex, "query", json!(["searcher", request]))
+    }
 }
 
 fn reads() -> [Case; 3] {
@@ -289,6 +298,7 @@ async fn deploy(http: &Http) {
     for (name, component, manifest) in [
         ("prober", guests::prober(), LIMITS),
         ("large", guests::prober(), ""),
+        ("searcher", guests::waiter(), ""),
         ("brief", guests::prober(), "[class.limits]\nwall_ms = 1000"),
         ("caller", guests::caller(), "deterministic = [\"roll\"]"),
         // a turn keeps an eighth of this time for the commit that cancels its call

@@ -17,6 +17,7 @@ pub(crate) mod dense_deletions;
 mod disk_space;
 mod expiry;
 pub(crate) mod failure_latch;
+mod full_sync;
 mod group;
 mod horizon;
 pub(crate) mod key_encoding;

@@ -3,6 +3,7 @@
 
 use oprc_gateway::GatewayConfig;
 use oprc_odgm::OdgmConfig;
+use oprc_system::macos::open_files_max;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::failure::{Failure, Result};
@@ -24,21 +25,19 @@ pub(super) struct OpenFiles {
 }
 
 impl OpenFiles {
-    /// Raises the soft limit of this process to the hard limit.
+    /// Raises the soft limit of this process to the hard limit, or to the limit of the kernel if
+    /// that is lower.
     ///
     /// # Errors
     /// The limit is below [`FILES_MIN`].
     pub(super) fn raise_limit() -> Result<Self> {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        let is_raised = setrlimit(
-            Resource::Nofile,
-            Rlimit {
-                current: maximum,
-                maximum,
-            },
-        )
-        .is_ok();
-        Self::new(if is_raised { maximum } else { current })
+        let raised = Rlimit {
+            current: maximum.into_iter().chain(open_files_max()).min(),
+            maximum,
+        };
+        let is_raised = setrlimit(Resource::Nofile, raised).is_ok();
+        Self::new(if is_raised { raised.current } else { current })
     }
 
     /// `None` means no limit.
@@ -143,6 +142,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn soft_limit_becomes_the_hard_limit() {
         let files = OpenFiles::raise_limit().unwrap();
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

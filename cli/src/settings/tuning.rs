@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use oprc_gateway::GatewayConfig;
 use oprc_host::{CompilerConfig, CompilerProgram, Retention};
 use oprc_odgm::OdgmConfig;
-use oprc_system::linux::memory_bytes;
+use oprc_system::memory_bytes;
 use oprc_types::limits::{BURST, CONCURRENCY, LimitSetting, MIB, MIB_U64, RATE};
 use oprc_types::rate_limits::RateLimits;
 use toml::Table;

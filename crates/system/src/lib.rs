@@ -1,10 +1,12 @@
 //! The services of the operating system that a host uses beyond the standard library: clocks, disk
-//! space and blocking threads.
+//! space, memory and blocking threads.
 //!
 //! The simulator in `tests/simulator` runs many hosts on one thread, and replaces these services
 //! with a [`Simulation`].
 
+mod address_space;
 pub mod linux;
+pub mod macos;
 
 use std::path::Path;
 use std::pin::Pin;
@@ -13,6 +15,8 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use tokio::task::JoinHandle;
+
+pub use crate::address_space::{Mapping, address_space_bytes};
 
 static SIMULATION: OnceLock<&'static dyn Simulation> = OnceLock::new();
 
@@ -106,6 +110,12 @@ pub fn processors() -> usize {
         return 1;
     }
     std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The memory of this machine, or the lowest limit of the control groups of this process. Returns
+/// `None` if the system does not report it.
+pub fn memory_bytes() -> Option<usize> {
+    linux::memory_bytes().or_else(macos::memory_bytes)
 }
 
 /// The content of `/proc/stat`; see proc(5). Returns `None` if the system has no such file.

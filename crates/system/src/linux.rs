@@ -49,7 +49,7 @@ pub(crate) fn kernel_statistics() -> Option<String> {
 
 /// The memory of this machine, or the lowest limit of the control groups of this process. `None`
 /// without `/proc`.
-pub fn memory_bytes() -> Option<usize> {
+pub(crate) fn memory_bytes() -> Option<usize> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = limit_files(&groups).into_iter().filter_map(|file| {
         // without a limit the file contains `max`

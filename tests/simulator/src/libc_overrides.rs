@@ -41,6 +41,7 @@ pub(crate) fn processor_seconds_of_children() -> u64 {
     (usage.ru_utime.tv_sec + usage.ru_stime.tv_sec).unsigned_abs()
 }
 
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uint) -> ssize_t {
     ENTROPY.with_borrow_mut(|entropy| match entropy {
@@ -56,6 +57,7 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uin
     })
 }
 
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(id: clockid_t, result: *mut timespec) -> c_int {
     let time = match id {
@@ -73,6 +75,7 @@ unsafe extern "C" fn clock_gettime(id: clockid_t, result: *mut timespec) -> c_in
     0
 }
 
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 unsafe extern "C" fn write(file: c_int, buffer: *const c_void, length: size_t) -> ssize_t {
     if file > libc::STDERR_FILENO && disk::rejects_writes() && regular_file(file).is_some() {
@@ -82,6 +85,7 @@ unsafe extern "C" fn write(file: c_int, buffer: *const c_void, length: size_t) -
     unsafe { syscall(libc::SYS_write, file, buffer, length) as ssize_t }
 }
 
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 extern "C" fn fsync(file: c_int) -> c_int {
     if let Some(status) = regular_file(file) {
@@ -90,6 +94,7 @@ extern "C" fn fsync(file: c_int) -> c_int {
     0
 }
 
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 extern "C" fn fdatasync(file: c_int) -> c_int {
     fsync(file)
@@ -97,6 +102,7 @@ extern "C" fn fdatasync(file: c_int) -> c_int {
 
 /// Does nothing. RocksDB reserves 50 MB for each log, and a file system in memory would have to
 /// clear them.
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 extern "C" fn fallocate(_file: c_int, _mode: c_int, _offset: off_t, _length: off_t) -> c_int {
     0
@@ -104,12 +110,14 @@ extern "C" fn fallocate(_file: c_int, _mode: c_int, _offset: off_t, _length: off
 
 /// Fails. After `ENOSPC`, a thread of RocksDB waits for free space, and would then flush and delete
 /// files at any moment of the run.
+#[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 extern "C" fn statvfs(_path: *const c_char, _result: *mut libc::statvfs) -> c_int {
     fail_with(libc::EIO)
 }
 
 /// Sets `errno`, and returns the result of a failed call.
+#[cfg(target_os = "linux")]
 fn fail_with(error: c_int) -> c_int {
     // SAFETY: the pointer is valid for the life of the thread.
     unsafe { libc::__errno_location().write(error) };

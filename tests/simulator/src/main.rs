@@ -8,6 +8,10 @@
     clippy::expect_used,
     reason = "a panic is how a run fails"
 )]
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, unused_imports, reason = "the simulator runs only on Linux")
+)]
 
 mod client;
 mod clock;
@@ -74,6 +78,10 @@ struct Totals {
 
 fn main() -> ExitCode {
     let options = Options::parse();
+    if !cfg!(target_os = "linux") {
+        eprintln!("the simulator runs only on Linux, whose system calls it replaces");
+        return ExitCode::FAILURE;
+    }
     if let [dir, guest_dir] = &options.within[..] {
         run_here(&options, dir, guest_dir);
     }

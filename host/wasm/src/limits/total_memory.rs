@@ -5,7 +5,7 @@
 //! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit
 //! beside these parts.
 
-use oprc_system::linux::memory_bytes;
+use oprc_system::memory_bytes;
 use oprc_types::limits::MIB;
 
 /// The memory of a host on a system that does not tell its size.
@@ -24,6 +24,15 @@ impl TotalMemory {
     pub fn new(mib: Option<u32>) -> Self {
         let bytes = mib.map(|mib| mib as usize * MIB);
         Self(bytes.or_else(memory_bytes).unwrap_or(DEFAULT_BYTES))
+    }
+
+    /// This memory, or `bytes` if that is less.
+    pub(crate) fn at_most(self, bytes: usize) -> Self {
+        Self(self.0.min(bytes))
+    }
+
+    pub(crate) fn bytes(self) -> usize {
+        self.0
     }
 
     /// The bytes for the permits of turns, and again for those of tasks.

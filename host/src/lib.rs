@@ -39,7 +39,7 @@ pub use components::maintenance::Retention;
 pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};
 pub use oprc_wasm::value::FieldTypes;
 pub use oprc_wasm::{
-    AssetFile, CompilerConfig, CompilerProgram, restore_component, run_as_compiler, with_assets,
-    without_assets,
+    AssetFile, Capacity, CompilerConfig, CompilerProgram, restore_component, run_as_compiler,
+    with_assets, without_assets,
 };
 pub use server::{Host, HostConfig, HostError};

@@ -10,13 +10,14 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use oprc_types::limits::{KIB, MEMORY_MIB, MIB};
+use serde::{Deserialize, Serialize};
 use wasmtime::component::Component;
-use wasmtime::{
-    CacheStore, Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig,
-    WasmFeatures,
-};
+use wasmtime::{Config, Enabled, Engine, OptLevel, PoolingAllocationConfig, WasmFeatures};
 
-use crate::limits::{GUEST_STACK_BYTES, SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX, TotalMemory};
+use crate::limits::{
+    CountedStacks, GUARD_BYTES, GUEST_STACK_BYTES, SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX,
+    TotalMemory,
+};
 
 /// The features of WebAssembly that a component can use. The list is explicit, so that a new
 /// version of the engine adds none.
@@ -69,33 +70,51 @@ const IMAGE_BYTES_PER_BYTE: usize = 8;
 /// A larger image is created only if data fills half of it.
 const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
-const CODE_FORMAT: u32 = 11;
+const CODE_FORMAT: u32 = 12;
 
-/// Creates the main engine for concurrent turns that have up to `slots` slots; see [`slots_of`].
+/// The addresses that a pool reserves for a linear memory: Wasmtime's default of 4 GiB, and its
+/// guard region.
+const POOLED_MEMORY_BYTES: usize = (4_096 + 32) * MIB;
+/// The addresses that the pools of both engines together reserve for one slot.
+pub(crate) const POOLED_SLOT_BYTES: usize = SLOT_STACK_BYTES
+    + 2 * (MEMORIES_PER_SLOT as usize * POOLED_MEMORY_BYTES
+        + TABLES_PER_SLOT as usize * TABLE_ELEMENTS_MAX * size_of::<usize>());
+/// The addresses of the stacks that both engines together can have for one slot.
+const SLOT_STACK_BYTES: usize =
+    (1 + ASYNC_STACKS_PER_SLOT as usize) * (GUEST_STACK_BYTES + HOST_STACK_BYTES + GUARD_BYTES);
+
+/// The settings of engines that have no pool, because the address space is too small. They map each
+/// instance when it is created. A linear memory reserves few addresses beyond its size, so the code
+/// checks the bounds of each access, and has another [`code_version`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OnDemand {
+    /// By how much a linear memory can grow before it is copied to other addresses.
+    pub(crate) growth_bytes: usize,
+}
+
+impl OnDemand {
+    /// The most addresses that one call takes beyond the bytes that its permit counts.
+    pub(crate) fn slot_bytes(self) -> usize {
+        let memory_bytes = self.growth_bytes + 2 * GUARD_BYTES;
+        SLOT_STACK_BYTES + MEMORIES_PER_COMPONENT_MAX as usize * memory_bytes
+    }
+}
+
+/// Creates the main engine for concurrent turns that have up to `slots` slots; see [`slots_of`]. It
+/// has a pool, unless it allocates `on_demand`.
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(crate) fn new_engine(slots: u32, memory: TotalMemory) -> wasmtime::Result<Engine> {
-    Engine::new(&host_config(pool(slots, memory)))
-}
-
-/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or
-/// [`new_async_engine`] runs its code.
-///
-/// # Errors
-/// If the processor is not supported.
-pub(crate) fn new_compiler_engine(
-    component_bytes: usize,
-    is_async: bool,
-    functions: Option<Arc<dyn CacheStore>>,
+pub(crate) fn new_engine(
+    slots: u32,
+    memory: TotalMemory,
+    on_demand: Option<OnDemand>,
 ) -> wasmtime::Result<Engine> {
-    let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
-    let mut config = code_config();
-    config.memory_guaranteed_dense_image_size(image_bytes as u64);
-    if let Some(functions) = functions {
-        config.enable_incremental_compilation(functions)?;
+    let mut config = host_config(on_demand);
+    if on_demand.is_none() {
+        config.allocation_strategy(pool(slots, memory));
     }
-    Engine::new(config.concurrency_support(is_async))
+    Engine::new(&config)
 }
 
 /// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines
@@ -103,17 +122,74 @@ pub(crate) fn new_compiler_engine(
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(crate) fn new_async_engine(slots: u32, memory: TotalMemory) -> wasmtime::Result<Engine> {
-    let mut pool = pool(slots, memory);
-    pool.total_stacks(slots.saturating_mul(ASYNC_STACKS_PER_SLOT));
-
-    Engine::new(host_config(pool).concurrency_support(true))
+pub(crate) fn new_async_engine(
+    slots: u32,
+    memory: TotalMemory,
+    on_demand: Option<OnDemand>,
+) -> wasmtime::Result<Engine> {
+    let stacks = slots.saturating_mul(ASYNC_STACKS_PER_SLOT);
+    let mut config = host_config(on_demand);
+    if on_demand.is_some() {
+        config.with_host_stack(Arc::new(CountedStacks::new(stacks)));
+    } else {
+        let mut pool = pool(slots, memory);
+        pool.total_stacks(stacks);
+        config.allocation_strategy(pool);
+    }
+    Engine::new(config.concurrency_support(true))
 }
 
-fn host_config(pool: PoolingAllocationConfig) -> Config {
-    let mut config = code_config();
+/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or
+/// [`new_async_engine`] with the same `on_demand` runs its code.
+///
+/// # Errors
+/// If the processor is not supported.
+pub(crate) fn new_compiler_engine(
+    component_bytes: usize,
+    is_async: bool,
+    on_demand: Option<OnDemand>,
+) -> wasmtime::Result<Engine> {
+    Engine::new(&compiler_config(component_bytes, is_async, on_demand))
+}
+
+/// The settings of [`new_compiler_engine`].
+pub(crate) fn compiler_config(
+    component_bytes: usize,
+    is_async: bool,
+    on_demand: Option<OnDemand>,
+) -> Config {
+    let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
+    let mut config = code_config(on_demand);
     config
-        .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
+        .memory_guaranteed_dense_image_size(image_bytes as u64)
+        .concurrency_support(is_async);
+    config
+}
+
+/// Creates an engine that rejects the same components as an engine with a pool. It reserves no
+/// linear memories or stacks, so it cannot run a component.
+///
+/// # Errors
+/// If the processor is not supported.
+pub(crate) fn new_checking_engine(
+    component_bytes: usize,
+    is_async: bool,
+) -> wasmtime::Result<Engine> {
+    let mut pool = component_limits();
+    pool.total_memories(0)
+        .total_stacks(0)
+        // the pool also compares the tables of a module with this total
+        .total_tables(TABLES_PER_COMPONENT_MAX);
+    let mut config = compiler_config(component_bytes, is_async, None);
+    config
+        .allocation_strategy(pool)
+        .cranelift_opt_level(OptLevel::None);
+    Engine::new(&config)
+}
+
+fn host_config(on_demand: Option<OnDemand>) -> Config {
+    let mut config = code_config(on_demand);
+    config
         .max_wasm_stack(GUEST_STACK_BYTES)
         .async_stack_size(GUEST_STACK_BYTES + HOST_STACK_BYTES)
         // otherwise the pool never returns the pages of a stack
@@ -150,14 +226,34 @@ pub(crate) fn code_version(engine: &Engine) -> String {
 }
 
 /// The settings that host and compiler share, because machine code depends on them.
-fn code_config() -> Config {
+fn code_config(on_demand: Option<OnDemand>) -> Config {
     let mut config = Config::new();
     config
         .wasm_features(FEATURES.complement(), false)
         .epoch_interruption(true)
         .concurrency_support(false)
         .wasm_backtrace_max_frames(NonZeroUsize::new(BACKTRACE_FRAMES_MAX));
+    if let Some(OnDemand { growth_bytes }) = on_demand {
+        config
+            .memory_reservation(0)
+            .memory_reservation_for_growth(growth_bytes as u64)
+            .memory_guard_size(GUARD_BYTES as u64);
+    }
     config
+}
+
+/// The limits that a pool checks when it loads a component.
+fn component_limits() -> PoolingAllocationConfig {
+    let mut limits = PoolingAllocationConfig::new();
+    limits
+        .max_core_instances_per_component(CORE_INSTANCES_PER_COMPONENT_MAX)
+        .max_memories_per_component(MEMORIES_PER_COMPONENT_MAX)
+        .max_tables_per_component(TABLES_PER_COMPONENT_MAX)
+        .max_memories_per_module(MEMORIES_PER_COMPONENT_MAX)
+        .max_tables_per_module(TABLES_PER_COMPONENT_MAX)
+        .max_memory_size(MEMORY_MIB.cap as usize * MIB)
+        .table_elements(TABLE_ELEMENTS_MAX);
+    limits
 }
 
 fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
@@ -167,20 +263,13 @@ fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
     } else {
         slots
     };
-    let mut pool = PoolingAllocationConfig::new();
+    let mut pool = component_limits();
     pool.total_component_instances(slots)
         .total_stacks(slots)
         .total_memories(slots.saturating_mul(MEMORIES_PER_SLOT))
         .total_tables(slots.saturating_mul(TABLES_PER_SLOT))
         // only a counter: nothing is reserved for core instances
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_PER_COMPONENT_MAX))
-        .max_core_instances_per_component(CORE_INSTANCES_PER_COMPONENT_MAX)
-        .max_memories_per_component(MEMORIES_PER_COMPONENT_MAX)
-        .max_tables_per_component(TABLES_PER_COMPONENT_MAX)
-        .max_memories_per_module(MEMORIES_PER_COMPONENT_MAX)
-        .max_tables_per_module(TABLES_PER_COMPONENT_MAX)
-        .max_memory_size(MEMORY_MIB.cap as usize * MIB)
-        .table_elements(TABLE_ELEMENTS_MAX)
         .max_unused_warm_slots(WARM_SLOTS_MAX)
         .async_stack_keep_resident(STACK_RESIDENT_BYTES)
         .table_keep_resident(TABLE_RESIDENT_BYTES);
@@ -262,7 +351,7 @@ mod tests {
     #[test]
     fn free_slot_does_not_keep_a_deep_stack() {
         for new in [new_engine, new_async_engine] {
-            let engine = new(1, TotalMemory::new(None)).unwrap();
+            let engine = new(1, TotalMemory::new(None), None).unwrap();
             let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
             for end in [End::Return, End::Trap, End::Cancellation] {
                 assert!(is_resident(descend(&module, 1, end)), "{end:?}");

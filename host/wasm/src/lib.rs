@@ -50,6 +50,7 @@ pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,
     run_as_compiler,
 };
+pub use error::RuntimeError;
 pub use imports::output_piece;
 pub use instance::{
     GuestOutput, check_result_size, is_queue_timeout, is_refusal, is_slow_request, log_failure,
@@ -57,8 +58,8 @@ pub use instance::{
 };
 pub use limits::ScheduledCall;
 pub use runtime::{
-    LoadedComponent, ParameterTypes, Runtime, RuntimeConfig, RuntimeUsage, SuspendedGuest,
-    WorkflowOutput,
+    Capacity, LoadedComponent, ParameterTypes, Runtime, RuntimeConfig, RuntimeUsage,
+    SuspendedGuest, WorkflowOutput,
 };
 pub use serve::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 

@@ -1,5 +1,6 @@
 //! Limits, and how a server behaves when clients exceed them.
 
+mod address_space;
 mod boundaries;
 pub(crate) mod call_floods;
 mod concurrency_limit;

@@ -16,12 +16,15 @@ use oprc_types::catalog::Declarations;
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
 use serde::{Deserialize, Serialize};
 use wasmparser::{Parser, Payload, Validator};
+use wasmtime::Engine;
 
 use super::compiled_cache::file_content;
 use super::config::CompileLimits;
 use super::function_cache::FunctionCache;
-use crate::engine_config::{code_version, new_compiler_engine};
+use super::pool_limits;
+use crate::engine_config::{OnDemand, code_version, compiler_config, new_compiler_engine};
 use crate::error::error_chain;
+use crate::value::TypeNames;
 
 /// The first argument of a compiler process. The second one is the [`CompileRequest`] in JSON.
 pub(super) const COMMAND: &str = "compile-component";
@@ -47,6 +50,8 @@ pub(super) struct CompileRequest {
     pub(super) component_bytes: usize,
     /// The code version of the host's engine; see [`code_version`].
     pub(super) code_version: String,
+    /// The setting of the host's engine.
+    pub(super) on_demand: Option<OnDemand>,
     /// The directory of the [`FunctionCache`].
     pub(super) cache_dir: String,
     pub(super) limits: CompileLimits,
@@ -73,7 +78,7 @@ fn compile(request: &str) -> Result<(), (u8, wasmtime::Error)> {
     let request: CompileRequest =
         serde_json::from_str(request).map_err(|error| (1, error.into()))?;
     let component = prepare(&request).map_err(|error| (1, error))?;
-    let code = machine_code(&component, request.cache_dir.as_ref())
+    let code = machine_code(&component, request.cache_dir.as_ref(), request.on_demand)
         .map_err(|error| (EXIT_INVALID, error))?;
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(&code).and_then(|()| stdout.flush());
@@ -86,8 +91,9 @@ fn prepare(request: &CompileRequest) -> wasmtime::Result<Vec<u8>> {
     let mut component = vec![0; request.component_bytes];
     io::stdin().read_exact(&mut component)?;
     end_with_standard_input()?;
+    let engine = new_compiler_engine(component.len(), false, request.on_demand)?;
     wasmtime::ensure!(
-        code_version(&new_compiler_engine(component.len(), false, None)?) == request.code_version,
+        code_version(&engine) == request.code_version,
         "the program of this host was replaced by another version: restart the host"
     );
     Ok(component)
@@ -98,24 +104,36 @@ fn prepare(request: &CompileRequest) -> wasmtime::Result<Vec<u8>> {
 ///
 /// # Errors
 /// The reason why the component is not valid.
-pub(super) fn machine_code(component: &[u8], cache_dir: &Path) -> wasmtime::Result<Vec<u8>> {
+pub(super) fn machine_code(
+    component: &[u8],
+    cache_dir: &Path,
+    on_demand: Option<OnDemand>,
+) -> wasmtime::Result<Vec<u8>> {
     let validate = |features| Validator::new_with_features(features).validate_all(component);
-    let mut engine = new_compiler_engine(component.len(), false, None)?;
+    let mut engine = new_compiler_engine(component.len(), false, on_demand)?;
     let version = code_version(&engine);
     let is_async = validate(engine.get_wasm_features()).is_err() || imports_wasi_0_3(component);
     if is_async {
         // the async engine accepts all that the main one does, so its error is the reason
-        engine = new_compiler_engine(component.len(), true, None)?;
+        engine = new_compiler_engine(component.len(), true, on_demand)?;
         validate(engine.get_wasm_features())?;
     }
+    if on_demand.is_some() {
+        pool_limits::check(component, is_async)?;
+    }
     let section = declarations(component)?;
+    let type_names = TypeNames::extract(component, engine.get_wasm_features())?;
     let cache = FunctionCache::open(cache_dir, &version, component).map(Arc::new);
-    let store = cache.clone().map(|cache| cache as _);
-    let engine = new_compiler_engine(component.len(), is_async, store)?;
-    let mut code = engine.precompile_component(component)?;
-    code.reserve_exact(section.len() + size_of::<u32>());
-    code.extend(section);
-    code.extend((section.len() as u32).to_le_bytes());
+    let mut config = compiler_config(component.len(), is_async, on_demand);
+    if let Some(cache) = cache.clone() {
+        config.enable_incremental_compilation(cache)?;
+    }
+    let mut code = Engine::new(&config)?.precompile_component(component)?;
+    code.reserve_exact(type_names.len() + section.len() + 2 * size_of::<u32>());
+    for part in [&type_names[..], section] {
+        code.extend(part);
+        code.extend((part.len() as u32).to_le_bytes());
+    }
     if let Some(cache) = cache {
         let _ = cache.finish(cache_dir); // without its file, the next compilation only takes longer
     }
@@ -160,13 +178,17 @@ fn apply(limits: &CompileLimits) -> io::Result<()> {
     let _ = nice(NICENESS);
     oprc_system::linux::prefer_for_oom_kill();
     limit(Resource::Cpu, limits.cpu_s)?;
-    // The kernel limits allocated memory, and a compiler allocates about half more than becomes
-    // resident.
-    let resident_bytes = limits.memory_mib.saturating_mul(1024 * 1024);
-    limit(
-        Resource::Data,
-        resident_bytes.saturating_add(resident_bytes / 2),
-    )?;
+    // Only Linux applies this limit to mapped memory. macOS rejects a value below the size of the
+    // address space in use, which is hundreds of gigabytes.
+    if cfg!(target_os = "linux") {
+        // The kernel limits allocated memory, and a compiler allocates about half more than becomes
+        // resident.
+        let resident_bytes = limits.memory_mib.saturating_mul(1024 * 1024);
+        limit(
+            Resource::Data,
+            resident_bytes.saturating_add(resident_bytes / 2),
+        )?;
+    }
     limit(Resource::Core, 0)
 }
 
@@ -218,8 +240,8 @@ mod tests {
 
     #[test]
     fn code_of_the_compiler_runs_in_the_engine_of_the_host() {
-        let host =
-            crate::engine_config::new_engine(8, crate::limits::TotalMemory::new(None)).unwrap();
+        let host = crate::engine_config::new_engine(8, crate::limits::TotalMemory::new(None), None)
+            .unwrap();
         let component = wat::parse_str("(component (core module (func (export \"f\"))))").unwrap();
         let compiler = new_compiler_engine(component.len(), false, None).unwrap();
         assert_eq!(code_version(&host), code_version(&compiler));
@@ -229,13 +251,13 @@ mod tests {
         let mut output = cache.begin(&digest).unwrap();
         output
             .file
-            .write_all(&machine_code(&component, dir.path()).unwrap())
+            .write_all(&machine_code(&component, dir.path(), None).unwrap())
             .unwrap();
         let code = cache.put(&digest, output).unwrap();
         assert!(code.load(&host).is_ok());
         assert!(cache.get(&digest).is_some());
         cache.remove(&digest);
         assert!(code.load(&host).is_ok(), "the deleted file is open");
-        assert!(machine_code(&component[..20], dir.path()).is_err());
+        assert!(machine_code(&component[..20], dir.path(), None).is_err());
     }
 }

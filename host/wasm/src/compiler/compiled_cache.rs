@@ -1,10 +1,11 @@
 //! Stores compiled code on disk, so that a host compiles a component once for each engine version.
 //!
-//! A file contains the code, the section `oprc:classes` and its length in four bytes, one byte that
-//! names the engine, and the SHA-256 of all that. So a load does not read the component itself. The
-//! file's name has the engine's code version and the component's digest. The process executes this
-//! code, so only its own user can access the directory and its files. A file with a wrong checksum
-//! is deleted. Any other one stays until its component is old or unused.
+//! A file contains the code, the names of its types, the section `oprc:classes`, one byte that
+//! names the engine, and the SHA-256 of all that. The names and the section are each followed by
+//! their length in four bytes. So a load does not read the component itself. The file's name has
+//! the engine's code version and the component's digest. The process executes this code, so only
+//! its own user can access the directory and its files. A file with a wrong checksum is deleted.
+//! Any other one stays until its component is old or unused.
 //!
 //! The engine maps the files, so the kernel can reclaim their pages. Therefore a file never
 //! changes: it is renamed into place. All functions here block on the file system.
@@ -26,6 +27,7 @@ use super::function_cache;
 use super::temporary_file::TemporaryFile;
 use crate::engine_config::code_version;
 use crate::error::error_chain;
+use crate::value::TypeNames;
 
 const CHECKSUM_BYTES: usize = 32;
 /// The part of a file that is read at once for its checksum.
@@ -173,15 +175,22 @@ fn verify(file: File) -> io::Result<CompiledCode> {
 }
 
 impl CompiledCode {
-    /// Reads the content of the section `oprc:classes`.
-    pub(crate) fn declarations(&self) -> io::Result<Vec<u8>> {
+    /// Reads the content of the section `oprc:classes`, and the names of the component's types.
+    pub(crate) fn declarations(&self) -> io::Result<(Vec<u8>, TypeNames)> {
+        let (section, start) = self.part_before(self.bytes)?;
+        let (type_names, _) = self.part_before(start)?;
+        Ok((section, TypeNames::decode(&type_names)?))
+    }
+
+    /// Reads the part whose length ends at the offset `end`. Also returns the offset of the part.
+    fn part_before(&self, end: usize) -> io::Result<(Vec<u8>, usize)> {
         let mut length = [0; 4];
-        let end = self.bytes.saturating_sub(length.len());
+        let end = end.saturating_sub(length.len());
         self.file.read_exact_at(&mut length, end as u64)?;
         let start = end.saturating_sub(u32::from_le_bytes(length) as usize);
-        let mut section = vec![0; end - start];
-        self.file.read_exact_at(&mut section, start as u64)?;
-        Ok(section)
+        let mut part = vec![0; end - start];
+        self.file.read_exact_at(&mut part, start as u64)?;
+        Ok((part, start))
     }
 
     /// Loads the code into the engine. Maps its file if possible: the file system may forbid

@@ -178,10 +178,10 @@ mod tests {
     fn edited_component_gets_the_same_code_with_a_whole_damaged_or_truncated_cache() {
         let dir = tempfile::tempdir().unwrap();
         let edited = component(0, 2);
-        let expected = machine_code(&edited, &dir.path().join("missing")).unwrap();
-        let compiles_alike = || machine_code(&edited, dir.path()).unwrap() == expected;
+        let expected = machine_code(&edited, &dir.path().join("missing"), None).unwrap();
+        let compiles_alike = || machine_code(&edited, dir.path(), None).unwrap() == expected;
 
-        machine_code(&component(0, 1), dir.path()).unwrap();
+        machine_code(&component(0, 1), dir.path(), None).unwrap();
         assert!(compiles_alike());
         let [path] = files(dir.path()).try_into().unwrap();
         let whole = usable_entries(&path);
@@ -202,10 +202,10 @@ mod tests {
     fn only_the_latest_large_modules_have_a_file() {
         let dir = tempfile::tempdir().unwrap();
         let small = wat::parse_str("(component (core module (func)))").unwrap();
-        machine_code(&small, dir.path()).unwrap();
+        machine_code(&small, dir.path(), None).unwrap();
         assert!(files(dir.path()).is_empty());
         for interpreter in 0..=FILES_MAX {
-            machine_code(&component(interpreter, 0), dir.path()).unwrap();
+            machine_code(&component(interpreter, 0), dir.path(), None).unwrap();
         }
         assert_eq!(files(dir.path()).len(), FILES_MAX);
     }

@@ -4,6 +4,9 @@ use oprc_types::error::Problem;
 
 use crate::error::invalid;
 
+/// The prefix of the reason if a component exceeds a limit of the pool.
+pub(crate) const EXCEEDS_A_LIMIT: &str = "the component exceeds a limit of this host";
+
 /// A feature of WebAssembly or the component model that this host does not support.
 struct UnsupportedFeature {
     /// How the engine names it in its errors.
@@ -69,6 +72,9 @@ const UNSUPPORTED_FEATURES: [UnsupportedFeature; 9] = [
 
 /// Returns the problem `invalid-component` for the engine's reason.
 pub(super) fn does_not_compile(reason: &str) -> Problem {
+    if reason.starts_with(EXCEEDS_A_LIMIT) {
+        return invalid(reason);
+    }
     match UNSUPPORTED_FEATURES
         .iter()
         .find(|feature| feature.names.iter().any(|name| reason.contains(name)))

@@ -12,6 +12,7 @@ mod component_store;
 mod config;
 mod function_cache;
 mod invalid_component;
+mod pool_limits;
 mod process;
 mod service;
 mod temporary_file;
@@ -21,6 +22,7 @@ pub(crate) use compiled_cache::{CompiledCache, CompiledCode};
 pub(crate) use component_store::COMPONENTS_DIR;
 pub use component_store::{ComponentStore, restore_component};
 pub use config::{CompilerConfig, CompilerProgram, LoadPurpose};
+pub(crate) use invalid_component::EXCEEDS_A_LIMIT;
 #[cfg(test)]
 pub(crate) use invalid_component::check_header;
 #[cfg(test)]

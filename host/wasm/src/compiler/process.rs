@@ -157,7 +157,8 @@ fn explain(status: ExitStatus, log: &str, limits: CompileLimits) -> CompileError
 }
 
 fn refused(detail: impl Into<String>) -> CompileError {
-    let hint = "the host remembers this; `oprc deploy --force` tries again. The limits are compile-cpu-time and \
+    let hint = "the host remembers this; `oprc deploy --accept CLASS:recompile` \
+                (accept=CLASS:recompile) tries again. The limits are compile-cpu-time and \
                 compile-memory-mib in [tuning] of the host's settings file";
     let problem = invalid(detail).with_execution(Execution::NotRun);
     CompileError::Refused(problem.hint(hint), REFUSAL_TIME)

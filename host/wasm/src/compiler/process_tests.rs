@@ -12,6 +12,7 @@ async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError
         digest: "ab".into(),
         component_bytes: 5,
         code_version: "1".into(),
+        on_demand: None,
         cache_dir: String::new(),
         limits: CompileLimits {
             cpu_s: 30,
@@ -127,6 +128,7 @@ async fn compiler_that_cannot_begin_is_an_internal_error() {
         digest: String::new(),
         component_bytes: 0,
         code_version: String::new(),
+        on_demand: None,
         cache_dir: String::new(),
         limits: CompileLimits {
             cpu_s: 1,

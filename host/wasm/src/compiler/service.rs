@@ -25,6 +25,7 @@ use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose,
 use super::invalid_component::{check_header, does_not_compile};
 use super::process::{self, CompileError, disk_problem};
 use crate::assets::without_assets;
+use crate::engine_config::OnDemand;
 use crate::error::{blocking, error_chain};
 use crate::limits::ClassPool;
 
@@ -37,6 +38,8 @@ const RETRY_AFTER_MS: u64 = 1_000;
 /// Compiles the components of a store into a cache.
 pub struct Compiler {
     config: CompilerConfig,
+    /// The setting of the engines that run the code.
+    on_demand: Option<OnDemand>,
     pub(crate) components: ComponentStore,
     pub(crate) cache: CompiledCache,
     /// The compilations that are queued or running.
@@ -84,6 +87,7 @@ impl Compiler {
     pub(crate) fn new(
         mut config: CompilerConfig,
         total_mib: u64,
+        on_demand: Option<OnDemand>,
         components: ComponentStore,
         cache: CompiledCache,
     ) -> Arc<Self> {
@@ -91,6 +95,7 @@ impl Compiler {
         config.memory_mib = config.memory_mib.min(total_mib / processes);
         Arc::new(Self {
             config,
+            on_demand,
             components,
             cache,
             compilations: Mutex::default(),
@@ -207,16 +212,19 @@ impl Compiler {
                 digest: digest.to_string(),
                 component_bytes: component.len(),
                 code_version: self.cache.code_version.clone(),
+                on_demand: self.on_demand,
                 cache_dir: self.cache.dir.display().to_string(),
                 limits,
             };
             process::compile(program, args, &request, component, file).await?;
         } else {
-            let cache_dir = self.cache.dir.clone();
-            blocking(move || match machine_code(&component, &cache_dir) {
-                Ok(code) => file.write_all(&code).map_err(disk_problem),
-                Err(error) => Err(does_not_compile(&error_chain(&error))),
-            })
+            let (cache_dir, on_demand) = (self.cache.dir.clone(), self.on_demand);
+            blocking(
+                move || match machine_code(&component, &cache_dir, on_demand) {
+                    Ok(code) => file.write_all(&code).map_err(disk_problem),
+                    Err(error) => Err(does_not_compile(&error_chain(&error))),
+                },
+            )
             .await?;
         }
         let this = Arc::clone(self);

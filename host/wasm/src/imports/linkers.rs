@@ -15,7 +15,7 @@ use super::bindings::{Generic, primitives};
 use super::poll::HasRecordedPoll;
 use super::{config, head_response, keyvalue, logging, sockets, tls, wasi_p3};
 use crate::backtrace::truncated;
-use crate::engine_config::new_async_engine;
+use crate::engine_config::{OnDemand, new_async_engine};
 use crate::error::error_chain;
 use crate::instance::StoreData;
 use crate::limits::{EpochTicker, TotalMemory};
@@ -29,20 +29,27 @@ pub(crate) struct Linkers {
     start: Mutex<()>,
     slots: u32,
     memory: TotalMemory,
+    on_demand: Option<OnDemand>,
 }
 
 impl Linkers {
-    /// `engine` is the main engine, whose pool has these `slots`, on a host with this `memory`.
+    /// `engine` is the main engine, which was created with the other arguments.
     ///
     /// # Errors
     /// If an interface is defined twice.
-    pub(crate) fn new(engine: &Engine, slots: u32, memory: TotalMemory) -> wasmtime::Result<Self> {
+    pub(crate) fn new(
+        engine: &Engine,
+        slots: u32,
+        memory: TotalMemory,
+        on_demand: Option<OnDemand>,
+    ) -> wasmtime::Result<Self> {
         Ok(Self {
             main: linker(engine)?,
             for_async: OnceLock::new(),
             start: Mutex::default(),
             slots,
             memory,
+            on_demand,
         })
     }
 
@@ -63,7 +70,8 @@ impl Linkers {
         if let Some(linker) = self.for_async.get() {
             return Ok(linker);
         }
-        let started = new_async_engine(self.slots, self.memory).and_then(|engine| linker(&engine));
+        let engine = new_async_engine(self.slots, self.memory, self.on_demand);
+        let started = engine.and_then(|engine| linker(&engine));
         let linker = started.map_err(|error| {
             let reason = error_chain(&error);
             let detail = format!("the async engine does not start: {reason}");

@@ -1,10 +1,10 @@
 //! The instances that wait for another turn: of a class with `instances = "reused"`, or of their
 //! workflow.
 //!
-//! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of
-//! the slots or bytes, so that running calls have the other half, and for a call that waits for
-//! memory. Instances are always dropped outside the lock, because that takes time and locks the
-//! pools.
+//! An idle instance keeps the permit of its last turn. Idle instances are evicted while
+//! [`CallPermits::are_crowded`], so that running calls have at least half of the slots and bytes,
+//! and for a call that waits for memory. Instances are always dropped outside the lock, because
+//! that takes time and locks the pools.
 
 use std::any::Any;
 use std::collections::{HashMap, HashSet};
@@ -139,7 +139,7 @@ impl IdleInstances {
         }
         drop(classes);
         drop(dropped);
-        while self.permits.are_half_used() && self.evict(None) {}
+        while self.permits.are_crowded() && self.evict(None) {}
         self.permits.wake_waiting();
         lease
     }

@@ -42,6 +42,8 @@ const MEMORY_FACTOR: usize = 3;
 /// The calls of clients start within two thirds of it. The rest of the quota is for runs that need
 /// more than expected, and for their nested calls.
 const START_FACTOR: usize = 2;
+/// Tasks have this many slots for each four slots of turns.
+const TASK_SLOTS_QUARTERS: usize = 3;
 /// One class alone can use three quarters of the slots for tasks.
 const TASK_SLOTS_FACTOR: usize = 3;
 /// The bytes of a permit are a multiple of this, so that small growth does not lock the pool.
@@ -54,6 +56,10 @@ pub(crate) struct CallPermits {
     memory: ClassPool,
     task_slots: ClassPool,
     task_memory: ClassPool,
+    /// The most slots that a call takes, and so the slots of the reserve for each level.
+    slots_per_call_max: u32,
+    /// Idle instances are evicted while more slots than this are in use.
+    crowded_slots: usize,
     reserve_bytes: usize,
     /// The most that a permit takes in advance. It fits into an idle host.
     expected_bytes_max: usize,
@@ -80,15 +86,36 @@ impl CallPermits {
     /// 8 GiB of addresses in each engine.
     pub(crate) fn new(slots: u32, bytes: usize) -> Self {
         let reserve_bytes = bytes / RESERVE_DIVISOR;
+        let task_slots = slots as usize * TASK_SLOTS_QUARTERS / 4;
         Self {
             slots: ClassPool::new(slots as usize),
             memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
-            task_slots: ClassPool::with_factor(slots as usize * 3 / 4, TASK_SLOTS_FACTOR),
+            task_slots: ClassPool::with_factor(task_slots, TASK_SLOTS_FACTOR),
             task_memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
+            slots_per_call_max: SLOTS_PER_CALL_MAX,
+            crowded_slots: slots as usize / 2,
             reserve_bytes,
             expected_bytes_max: (bytes - reserve_bytes) / 2,
             limited_calls: Arc::new(KeyedSemaphores::new(0)),
         }
+    }
+
+    /// Like [`Self::new`], for engines without a pool. Each call takes one slot, whatever its
+    /// component needs. There can be so few slots that the idle instances of one class would use up
+    /// its quota, so idle instances get only a quarter of the slots.
+    pub(crate) fn without_pool(slots: u32, bytes: usize) -> Self {
+        Self {
+            slots_per_call_max: 1,
+            crowded_slots: slots as usize / 4,
+            ..Self::new(slots, bytes)
+        }
+    }
+
+    /// Returns how many slots [`Self::without_pool`] can get, so that [`Self::all_slots`] is at
+    /// most `all_slots`.
+    pub(crate) fn turn_slots_without_pool(all_slots: usize) -> u32 {
+        let slots = all_slots.saturating_sub(LEVELS_MAX) * 4 / (4 + TASK_SLOTS_QUARTERS);
+        slots.try_into().unwrap_or(u32::MAX)
     }
 
     /// Returns a permit with these `slots` and no bytes yet. The limit `concurrency` does not apply
@@ -103,6 +130,7 @@ impl CallPermits {
         } else {
             "running functions"
         };
+        let slots = slots.min(self.slots_per_call_max);
         permit.slots.grow(slots as usize).map_err(|reached| {
             let problem = reached.problem(purpose);
             problem.retry_after_ms(RETRY_AFTER_MS)
@@ -131,6 +159,7 @@ impl CallPermits {
         }
 
         let mut permit = self.empty_permit(call)?;
+        let slots = slots.min(self.slots_per_call_max);
         let take_slots = || permit.slots.grow(slots as usize).ok();
         self.slots.wait_for(&call.class, take_slots).await;
 
@@ -176,7 +205,7 @@ impl CallPermits {
         let is_limited = level == 0 && !is_task && call.limits.concurrency > 0;
         let limited_call = is_limited.then(|| self.count_call(call)).transpose()?;
         let mut taken = slot_pool.reservation(&call.class);
-        taken.set_reserve(reserve_slots(level));
+        taken.set_reserve(self.reserve_slots(level));
         let mut memory = memory_pool.reservation(&call.class);
         memory.set_reserve(reserve_bytes);
         Ok(CallPermit {
@@ -212,7 +241,7 @@ impl CallPermits {
     /// The slots of turns, with their reserve.
     pub(crate) fn slot_usage(&self) -> PoolUsage {
         let mut usage = self.slots.usage();
-        usage.max += reserve_slots(LEVELS_MAX);
+        usage.max += self.reserve_slots(LEVELS_MAX);
         usage
     }
 
@@ -223,10 +252,15 @@ impl CallPermits {
         usage
     }
 
-    /// Whether more than half of the slots or of the bytes are in use.
-    pub(crate) fn are_half_used(&self) -> bool {
-        let usages = [self.slots.usage(), self.memory.usage()];
-        usages.iter().any(|usage| usage.in_use > usage.max / 2)
+    /// Whether so many slots or bytes are in use that idle instances must be evicted.
+    pub(crate) fn are_crowded(&self) -> bool {
+        let memory = self.memory.usage();
+        self.slots.usage().in_use > self.crowded_slots || memory.in_use > memory.max / 2
+    }
+
+    /// The slots of the reserve that calls up to this level may use together.
+    fn reserve_slots(&self, level: usize) -> usize {
+        level.min(LEVELS_MAX) * self.slots_per_call_max as usize
     }
 }
 
@@ -263,11 +297,6 @@ impl CallPermit {
     pub(crate) fn end_call(&mut self) {
         self.limited_call = None;
     }
-}
-
-/// The slots of the reserve that calls up to this level may use together.
-fn reserve_slots(level: usize) -> usize {
-    level.min(LEVELS_MAX) * SLOTS_PER_CALL_MAX as usize
 }
 
 fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
@@ -319,6 +348,27 @@ mod tests {
         let taken = levels
             .map(|(depth, is_recovery)| take_all(&permits, &request(&class, depth, is_recovery)));
         assert_eq!(taken.each_ref().map(Vec::len), [4, 4, 60, 4, 4]);
+    }
+
+    #[test]
+    fn without_a_pool_each_level_has_a_slot_for_the_largest_component() {
+        let permits = CallPermits::without_pool(8, 1_024 * MIB);
+        let class = test_class("A");
+        let _outermost = take_all(&permits, &request(&class, 0, false));
+        let acquire = |depth| permits.acquire(&request(&class, depth, false), SLOTS_PER_CALL_MAX);
+        let chain: Result<Vec<_>, _> = (1..=CALL_DEPTH.cap as usize).map(acquire).collect();
+        assert_eq!(permits.slot_usage().in_use, 4 + chain.unwrap().len());
+    }
+
+    #[test]
+    fn without_a_pool_idle_instances_leave_a_slot_for_their_class() {
+        let permits = CallPermits::without_pool(20, 1_024 * MIB);
+        let call = request(&test_class("A"), 0, false);
+        let mut idle = take_all(&permits, &call);
+        while permits.are_crowded() {
+            idle.pop();
+        }
+        assert_eq!([idle.len(), take_all(&permits, &call).len()], [5, 5]);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod call_permits;
 mod class_pool;
+mod counted_stacks;
 mod cpu_time;
 mod epoch_ticker;
 mod guest_stack;
@@ -17,6 +18,7 @@ mod total_memory;
 
 pub(crate) use call_permits::{CallPermit, CallPermits, SLOTS_PER_CALL_MAX};
 pub use class_pool::{ClassPool, LimitReached, PoolUsage, Reservation};
+pub(crate) use counted_stacks::{CountedStacks, GUARD_BYTES};
 pub(crate) use cpu_time::{ExecutionTime, run_metered};
 pub(crate) use epoch_ticker::{EpochTicker, TICK, TickerGuard};
 pub(crate) use guest_stack::GUEST_STACK_BYTES;

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::capacity::TURN_SLOTS_DEFAULT;
 use crate::compiler::CompilerConfig;
 use crate::limits::TotalMemory;
 
@@ -12,6 +13,9 @@ pub struct RuntimeConfig {
     pub data_dir: PathBuf,
     pub compiler: CompilerConfig,
     pub memory: TotalMemory,
+    /// The size of the address space. A small one lowers `memory`, `turns_max` and
+    /// `code_bytes_max`.
+    pub address_space_bytes: usize,
     /// Slots for concurrent turns; most turns take one. One class can have half of them.
     pub turns_max: u32,
     /// Loaded components in memory. The cache evicts an idle one; its next call loads it from
@@ -40,7 +44,8 @@ impl RuntimeConfig {
             memory,
             data_dir: data_dir.into(),
             compiler,
-            turns_max: 2_048,
+            address_space_bytes: oprc_system::address_space_bytes(),
+            turns_max: TURN_SLOTS_DEFAULT,
             components_max: 512,
             code_bytes_max: memory.code_bytes(),
             allow_team_async: false,

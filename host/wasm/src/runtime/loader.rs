@@ -14,22 +14,22 @@ use quick_cache::sync::Cache;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::capacity::Capacity;
 use super::component::LoadedComponent;
 use super::config::RuntimeConfig;
 use super::loaded_components::LoadedComponents;
 use crate::assets::Assets;
 use crate::call::ClassRevision;
 use crate::compiler::{
-    COMPONENTS_DIR, CompiledCache, CompiledCode, Compiler, ComponentStore, LoadPurpose,
+    COMPONENTS_DIR, CompiledCache, CompiledCode, Compiler, ComponentStore, EXCEEDS_A_LIMIT,
+    LoadPurpose,
 };
 use crate::engine_config::new_engine;
 use crate::error::{RuntimeError, blocking, error_chain, invalid};
 use crate::http::HttpClient;
 use crate::imports::Linkers;
 use crate::instance::{IdleInstance, IdleInstances, RunResources};
-use crate::limits::{
-    CallPermits, EpochTicker, KeyedSemaphores, PoolUsage, Scheduler, runtime_threads,
-};
+use crate::limits::{EpochTicker, KeyedSemaphores, PoolUsage, Scheduler, runtime_threads};
 
 /// The components whose lists of static files stay in memory.
 const ASSET_LISTS_MAX: usize = 256;
@@ -94,10 +94,17 @@ impl Runtime {
     /// [`RuntimeError`] if the engine does not start or a directory cannot be opened.
     pub fn new(config: &RuntimeConfig) -> Result<Self, RuntimeError> {
         let engine_error = |error: wasmtime::Error| RuntimeError::Engine(error_chain(&error));
-        let permits = CallPermits::new(config.turns_max, config.memory.call_bytes());
+        let capacity = Capacity::new(config.turns_max, config.memory, config.address_space_bytes)?;
+        let (memory, on_demand) = (capacity.memory, capacity.on_demand);
+        let mut code_bytes_max = config.code_bytes_max;
+        if !capacity.has_pool() {
+            tracing::warn!("{capacity}");
+            code_bytes_max = code_bytes_max.min(memory.code_bytes());
+        }
+        let permits = capacity.permits();
         let all_slots = permits.all_slots() as u32;
-        let engine = new_engine(all_slots, config.memory).map_err(engine_error)?;
-        let linkers = Linkers::new(&engine, all_slots, config.memory).map_err(engine_error)?;
+        let engine = new_engine(all_slots, memory, on_demand).map_err(engine_error)?;
+        let linkers = Linkers::new(&engine, all_slots, memory, on_demand).map_err(engine_error)?;
         let ticker = EpochTicker::start(&engine).map_err(|error| engine_error(error.into()))?;
         let scheduler = Scheduler::start().map_err(|error| engine_error(error.into()))?;
         let limits = RunResources {
@@ -113,15 +120,23 @@ impl Runtime {
         let path = config.data_dir.join("aot");
         let cache = CompiledCache::open(&path, &engine)
             .map_err(|source| RuntimeError::Io { path, source })?;
+        // A compiler process has an address space of its own.
         let compiler_mib = config.memory.compiler_mib();
+        let compiler = Compiler::new(
+            config.compiler.clone(),
+            compiler_mib,
+            on_demand,
+            components,
+            cache,
+        );
         Ok(Self(Arc::new(Shared {
             linkers,
             limits,
-            compiler: Compiler::new(config.compiler.clone(), compiler_mib, components, cache),
+            compiler,
             loading: KeyedSemaphores::new(1),
             assets: Cache::new(ASSET_LISTS_MAX),
             disk_loads: Arc::new(Semaphore::new(runtime_threads())),
-            loaded: LoadedComponents::new(config.code_bytes_max, config.components_max),
+            loaded: LoadedComponents::new(code_bytes_max, config.components_max),
             loads: LoadCounts::default(),
             allow_team_async: config.allow_team_async,
         })))
@@ -211,9 +226,7 @@ impl Runtime {
                 let linked = shared.link(&digest, &code, team, purpose, None)?;
                 linked.map_err(|reason| {
                     shared.compiler.cache.remove(&digest);
-                    invalid(format!(
-                        "the component exceeds a limit of this host: {reason}"
-                    ))
+                    invalid(format!("{EXCEEDS_A_LIMIT}: {reason}"))
                 })
             })
             .await
@@ -371,8 +384,12 @@ impl Shared {
         let linker = self.linkers.select(code.is_async, &self.limits.ticker)?;
         let component = code.load(linker.engine());
         let mut loaded = match component.and_then(|it| Ok((it, code.declarations()?))) {
-            Ok((component, section)) => {
-                LoadedComponent::new(&component, &section, linker, self.limits.clone(), purpose)?
+            Ok((component, (section, type_names))) => {
+                let limits = self.limits.clone();
+                let mut loaded =
+                    LoadedComponent::new(&component, &section, linker, limits, purpose)?;
+                loaded.type_names = type_names;
+                loaded
             }
             Err(error) => return Ok(Err(error_chain(&error))),
         };

@@ -1,6 +1,7 @@
 //! Loads components, keeps them in memory, and runs their calls.
 
 mod call_start;
+mod capacity;
 mod component;
 mod config;
 mod instance_reuse;
@@ -11,6 +12,7 @@ mod parameter_types;
 mod workflow_instances;
 
 pub(crate) use call_start::{admit, compute};
+pub use capacity::Capacity;
 pub use component::LoadedComponent;
 pub(crate) use component::finish_call;
 pub use config::RuntimeConfig;

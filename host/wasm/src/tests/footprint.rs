@@ -177,7 +177,7 @@ async fn class_with_the_largest_turns_leaves_capacity_for_others() {
 #[test]
 fn pool_has_the_most_core_instances_for_each_slot() {
     let engine =
-        crate::engine_config::new_engine(2, crate::limits::TotalMemory::new(None)).unwrap();
+        crate::engine_config::new_engine(2, crate::limits::TotalMemory::new(None), None).unwrap();
     let component = wat::parse_str(component("", 128)).unwrap();
     let component = wasmtime::component::Component::new(&engine, component).unwrap();
     let linker = wasmtime::component::Linker::new(&engine);

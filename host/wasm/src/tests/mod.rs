@@ -19,6 +19,7 @@ mod logs;
 mod map_object;
 mod replays;
 mod resources;
+mod small_address_space;
 mod spin_imports;
 mod support;
 mod types;

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use oprc_gateway::GatewayConfig;
+use oprc_host::Capacity;
 
 use super::finding::Finding;
 use crate::failure::Result;
@@ -10,11 +11,13 @@ use crate::server::settings_check;
 
 const OPEN_FILES: &str = "open files";
 const MEMORY: &str = "memory";
+const ADDRESS_SPACE: &str = "address space";
 const CLOCK: &str = "clock";
 
 pub(super) fn check() -> Vec<Finding> {
     let mut findings = vec![open_files(settings_check::connections_max())];
     findings.extend(oprc_system::linux::overcommit_policy().map(|policy| memory(&policy)));
+    findings.push(address_space());
     findings.extend(clock(&clock_state().unwrap_or_default()));
     findings
 }
@@ -45,6 +48,17 @@ fn memory(overcommit_policy: &str) -> Finding {
         MEMORY,
         "the kernel permits to reserve more memory than is used",
     )
+}
+
+fn address_space() -> Finding {
+    match Capacity::of_this_process() {
+        Err(error) => Finding::error(ADDRESS_SPACE, format!("a host cannot {error}")),
+        Ok(capacity) if capacity.has_pool() => Finding::ok(ADDRESS_SPACE, capacity.to_string()),
+        Ok(capacity) => Finding::warning(ADDRESS_SPACE, capacity.to_string()).remedy(
+            "ulimit -v unlimited, LimitAS=infinity in a systemd unit, or a kernel with virtual \
+             addresses of at least 47 bits",
+        ),
+    }
 }
 
 /// What systemd says about the clock. `None` if this machine has no systemd.

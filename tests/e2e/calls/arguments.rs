@@ -411,7 +411,7 @@ async fn rejected_call_does_not_run(server: Server) {
     let alice = class.object("alice");
     for body in [
         "{\"by\":\"x\"}",
-        "{\"by\":-1}",
+        "{\"by\":9223372036854775808}",
         "{\"by\":1,\"more\":1}",
         "[1,2]",
         "{",
@@ -430,7 +430,7 @@ async fn rejected_call_does_not_run(server: Server) {
         .await
         .problem(Code::Invalid);
     let detail = problem["detail"].as_str().unwrap();
-    assert!(detail.contains("by") && detail.contains("u64"), "{detail}");
+    assert!(detail.contains("by") && detail.contains("s64"), "{detail}");
     assert_eq!(
         problem["subject"],
         format!("{}/alice.increment", class.name)

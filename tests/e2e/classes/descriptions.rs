@@ -45,7 +45,7 @@ async fn described(server: Server) {
     assert!(
         method("increment")
             .to_string()
-            .contains("increment: func(by: u64) -> u64"),
+            .contains("increment: func(by: s64) -> s64"),
         "{document}"
     );
     assert_eq!(

@@ -25,7 +25,7 @@ fn first_session_survives_a_crash() {
             .await
             .ok();
         assert!(
-            deployed.contains("Counter") && deployed.contains("increment(by: uint64): uint64"),
+            deployed.contains("Counter") && deployed.contains("increment(by: int64): int64"),
             "{deployed}"
         );
         let http = server.http();
@@ -119,7 +119,7 @@ async fn deploying(server: Server) {
     assert!(table.contains(&name) && table.contains(&named), "{table}");
     let described = server.cli(&["class", "describe", &named]).await.ok();
     assert!(
-        described.contains("value(): uint64") && described.contains("read-only"),
+        described.contains("value(): int64") && described.contains("read-only"),
         "{described}"
     );
     let versions = server

@@ -67,7 +67,7 @@ enum Storage {
 
 #[derive(Deserialize)]
 struct Arguments {
-    by: u64,
+    by: i64,
 }
 
 type Counters = Arc<Mutex<HashMap<String, i64>>>;
@@ -85,7 +85,7 @@ struct Guest {
 
 struct Commit {
     object: String,
-    count: u64,
+    count: i64,
     done: oneshot::Sender<()>,
 }
 
@@ -105,7 +105,7 @@ impl Server {
         storage: Storage,
         object: String,
         body: &[u8],
-    ) -> Result<u64> {
+    ) -> Result<i64> {
         let Arguments { by } = serde_json::from_slice(body)?;
 
         let count = match instances {
@@ -150,18 +150,18 @@ impl Server {
         Ok(Guest { store, instance })
     }
 
-    async fn run(&self, guest: &mut Guest, object: &str, by: u64) -> Result<u64> {
+    async fn run(&self, guest: &mut Guest, object: &str, by: i64) -> Result<i64> {
         object.clone_into(&mut guest.store.data_mut().object);
         let Some(function) = guest.instance.get_func(&mut guest.store, self.increment) else {
             bail!("`increment` is not a function");
         };
 
-        let mut results = [Val::U64(0)];
+        let mut results = [Val::S64(0)];
         function
-            .call_async(&mut guest.store, &[Val::U64(by)], &mut results)
+            .call_async(&mut guest.store, &[Val::S64(by)], &mut results)
             .await?;
-        let [Val::U64(count)] = results else {
-            bail!("`increment` does not return a u64");
+        let [Val::S64(count)] = results else {
+            bail!("`increment` does not return an s64");
         };
         Ok(count)
     }

@@ -4,6 +4,7 @@
 use oprc::odgm::messages::{self, Due, Options};
 use oprc::odgm::objects::{self, ObjectRef};
 use oprc::odgm::{context, fields};
+use serde_json::{Value, json};
 
 wit_bindgen::generate!({ path: ["../../wit", "order.wit"], world: "example:order/shop", generate_all });
 
@@ -26,8 +27,16 @@ fn me() -> ObjectRef {
     context::self_().expect("a method has an object")
 }
 
-fn text(key: &str) -> Option<String> {
-    fields::get(key).map(|text| String::from_utf8_lossy(&text).into_owned())
+/// Stores JSON. Without the quotes, queries and REST would read the item `12345` as a number.
+fn store(key: &str, value: impl Into<Value>) {
+    fields::set_text(key, &value.into().to_string());
+}
+
+/// Returns `null` for a missing field.
+fn load(key: &str) -> Value {
+    fields::get(key).map_or(Value::Null, |json| {
+        serde_json::from_slice(&json).expect("the field is JSON")
+    })
 }
 
 fn stock_of(item: &str) -> ObjectRef {
@@ -35,10 +44,6 @@ fn stock_of(item: &str) -> ObjectRef {
         id: format!("stock-{item}"),
         ..me()
     }
-}
-
-fn count_json(count: &str) -> String {
-    format!("{{\"count\": {count}}}")
 }
 
 impl Guest for Order {
@@ -49,15 +54,15 @@ impl Guest for Order {
         // A nested call: the stock's turn is committed when `invoke` returns. Nothing after it can
         // fail, so nothing needs to be undone. If this turn runs again after a crash, `invoke`
         // returns the same result and reserves nothing more.
-        let payload = count_json(&count.to_string());
+        let payload = json!({ "count": count }).to_string();
         match objects::invoke(&stock_of(&item), "reserve", payload.as_bytes()) {
             Ok(_) => {}
             Err(objects::Error::Failed(_)) => return Err(format!("not enough {item} is left")),
             Err(objects::Error::Problem(problem)) => return Err(problem.detail),
         }
-        fields::set(ITEM, item.as_bytes());
-        fields::set(COUNT, count.to_string().as_bytes());
-        fields::set(STATUS, b"placed");
+        store(ITEM, item);
+        store(COUNT, count);
+        store(STATUS, "placed");
         // The timers commit together with the fields above, so neither exists without the other.
         let after = |due, name: &str| Options {
             due: Due::Delay(due),
@@ -76,7 +81,7 @@ impl Guest for Order {
                 }),
             );
         }
-        fields::set(STATUS, b"paid");
+        store(STATUS, "paid");
         messages::cancel(REMINDER);
         messages::cancel(EXPIRY);
         Ok(())
@@ -84,7 +89,7 @@ impl Guest for Order {
 
     fn remind() {
         if is("placed") {
-            fields::set("reminded", b"yes");
+            store("reminded", true);
         }
     }
 
@@ -94,25 +99,20 @@ impl Guest for Order {
         if !is("placed") {
             return;
         }
-        fields::set(STATUS, b"expired");
+        store(STATUS, "expired");
         // The compensation. The message is sent only if this turn commits, and it takes effect
         // once.
-        let item = text(ITEM).unwrap_or_default();
-        let count = text(COUNT).unwrap_or_default();
+        let stock = stock_of(load(ITEM).as_str().expect("a placed order has an item"));
+        let payload = json!({ "count": load(COUNT) }).to_string();
         let now = Options {
             due: Due::Now,
             key: None,
         };
-        messages::send(
-            &stock_of(&item),
-            "release",
-            count_json(&count).as_bytes(),
-            &now,
-        );
+        messages::send(&stock, "release", payload.as_bytes(), &now);
     }
 
     fn status() -> Option<String> {
-        text(STATUS)
+        load(STATUS).as_str().map(String::from)
     }
 
     fn restock(count: u32) -> i64 {

@@ -7,6 +7,7 @@
 
 use oprc::odgm::fields;
 use oprc::odgm::objects::{self, Error, ObjectRef};
+use serde_json::json;
 use wasip2::exports::http::incoming_handler;
 use wasip2::http::types::{
     Fields, IncomingBody, IncomingRequest, Method, OutgoingBody, OutgoingResponse, ResponseOutparam,
@@ -55,26 +56,13 @@ fn store_delivery(request: &IncomingRequest) -> Result<Reply, Reply> {
         class: CLASS.to_owned(),
         id: source.to_owned(),
     };
-    match objects::invoke(&object, "receive", &arguments(&delivery, &text)) {
+    let arguments = json!({ "delivery": delivery, "text": text }).to_string();
+    match objects::invoke(&object, "receive", arguments.as_bytes()) {
         Ok(count) => Ok((202, format!("{}\n", String::from_utf8_lossy(&count)))),
         Err(Error::Failed(why)) => Err((422, why)),
         Err(Error::Problem(problem)) if problem.code == "invalid" => Err((400, problem.detail)),
         Err(Error::Problem(problem)) => Err((502, problem.detail)),
     }
-}
-
-/// The arguments of `receive` as JSON text.
-fn arguments(delivery: &str, text: &str) -> Vec<u8> {
-    let quoted = |text: &str| {
-        let escaped = text.chars().map(|c| match c {
-            '"' => "\\\"".to_owned(),
-            '\\' => "\\\\".to_owned(),
-            c if u32::from(c) < 0x20 => format!("\\u{:04x}", u32::from(c)),
-            c => c.to_string(),
-        });
-        format!("\"{}\"", escaped.collect::<String>())
-    };
-    format!("[{}, {}]", quoted(delivery), quoted(text)).into_bytes()
 }
 
 fn body(request: &IncomingRequest) -> Option<String> {
@@ -108,15 +96,17 @@ impl Guest for Webhook {
     fn receive(delivery: String, text: String) -> u64 {
         let seen = format!("delivery/{delivery}");
         if fields::get(&seen).is_none() {
-            fields::set(&seen, text.as_bytes());
-            fields::set(LAST, text.as_bytes());
+            // Without the quotes of JSON, queries and REST would read the text `12345` as a number.
+            let quoted = json!(text).to_string();
+            fields::set_text(&seen, &quoted);
+            fields::set_text(LAST, &quoted);
             fields::increment(COUNT, 1);
         }
         count()
     }
 
     fn summary() -> Overview {
-        let last = fields::get(LAST).and_then(|text| String::from_utf8(text).ok());
+        let last = fields::get(LAST).and_then(|json| serde_json::from_slice(&json).ok());
         Overview {
             count: count(),
             last,

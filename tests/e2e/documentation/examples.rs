@@ -10,6 +10,7 @@ embedded!(
     kv,
     kv_raw,
     order_and_audit,
+    order_stores_a_numeric_item_as_a_string,
     echo,
     webhook
 );
@@ -122,7 +123,7 @@ async fn order_and_audit(server: Server) {
     late.invoke("pay", json!({}))
         .await
         .problem(Code::FunctionError);
-    assert_eq!(late.fields().await["reminded"]["$text"], "yes");
+    assert_eq!(late.fields().await["reminded"], true);
     eventually("the reserved items are back in stock", || async {
         (stock.fields().await["left"] == 3).then_some(())
     })
@@ -156,17 +157,27 @@ async fn order_and_audit(server: Server) {
     assert_eq!(
         of("/paid"),
         [
-            format!("{name}/paid version 1: status from nothing to placed"),
-            format!("{name}/paid version 2: status from placed to paid"),
+            format!("{name}/paid version 1: status from nothing to \"placed\""),
+            format!("{name}/paid version 2: status from \"placed\" to \"paid\""),
         ]
     );
     assert_eq!(
         of("/late"),
         [
-            format!("{name}/late version 1: status from nothing to placed"),
-            format!("{name}/late version 3: status from placed to expired"),
+            format!("{name}/late version 1: status from nothing to \"placed\""),
+            format!("{name}/late version 3: status from \"placed\" to \"expired\""),
         ]
     );
+}
+
+async fn order_stores_a_numeric_item_as_a_string(server: Server) {
+    let class = Class::deploy(&server, "Order", guests::order(), "").await;
+    let stock = class.object("stock-12345");
+    stock.invoke("restock", json!([1])).await.expect(200);
+    let order = class.object("1");
+    let arguments = json!({ "item": "12345", "count": 1, "pay-within-ms": 60_000 });
+    order.invoke("place", arguments).await.expect(204);
+    assert_eq!(order.fields().await["item"], "12345");
 }
 
 /// Concurrent withdrawals never exceed the balance.
@@ -341,6 +352,9 @@ async fn webhook(server: Server) {
         .expect(200)
         .json();
     assert_eq!(summary, json!({ "count": 2, "last": "say \"\\\n" }));
+    // a text of digits stays a string
+    deliver("c", "12345").await;
+    assert_eq!(class.object(&source).fields().await["last"], "12345");
     class.http.get(at(&source)).send().await.expect(405);
     class.http.post(at("")).send().await.expect(404);
     class.http.post(at(&source)).send().await.expect(400);

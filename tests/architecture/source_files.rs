@@ -54,7 +54,8 @@ fn no_unfinished_work_is_marked() {
 }
 
 /// The program sets an environment variable before it has threads, a test counts allocations, and
-/// the host loads code that it compiled itself.
+/// the host maps addresses and stacks, asks macOS for its limits, and loads code that it compiled
+/// itself.
 #[test]
 fn only_listed_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
@@ -65,7 +66,10 @@ fn only_listed_files_may_use_unsafe() {
     let expected = [
         "cli/src/main.rs",
         "cli/tests/allocations.rs",
+        "crates/system/src/address_space.rs",
+        "crates/system/src/macos.rs",
         "host/wasm/src/compiler/compiled_cache.rs",
+        "host/wasm/src/limits/counted_stacks.rs",
         "tests/simulator/src/libc_overrides.rs",
     ];
     assert_eq!(allowed, expected.map(|path| root().join(path)));
@@ -119,11 +123,18 @@ pub(crate) fn with_extension(extension: &str) -> Vec<PathBuf> {
                 if !is_skipped {
                     folders.push(path);
                 }
-            } else if path.extension().is_some_and(|found| found == extension) {
+            } else if path.extension().is_some_and(|found| found == extension)
+                && !is_written_by_cargo_component(&path)
+            {
                 found.push(path);
             }
         }
     }
     found.sort();
     found
+}
+
+/// Whether a file has the bindings that `cargo component` generates in each build of an example.
+fn is_written_by_cargo_component(path: &Path) -> bool {
+    path.starts_with(root().join("guest-examples")) && path.ends_with("src/bindings.rs")
 }

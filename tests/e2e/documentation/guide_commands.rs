@@ -27,12 +27,12 @@ const DIRECTORIES: [&str; 3] = ["/backup", "/etc/oprc", "/var/lib/oprc"];
 /// another result type.
 const EMPTY_COMPONENT: &str = r#"(component
     (core module $code (func (export "none")) (func (export "one") (param i32))
-        (func (export "same") (param i64) (result i64) local.get 0) (func (export "zero") (result i32) i32.const 0))
+        (func (export "same") (param i64) (result i64) local.get 0) (func (export "zero") (result i64) i64.const 0))
     (core instance $code (instantiate $code))
     (func (export "build") (param "pages" u32) (canon lift (core func $code "one")))
     (func (export "place") (param "by" u32) (canon lift (core func $code "one")))
-    (func (export "increment") (param "by" u64) (result u64) (canon lift (core func $code "same")))
-    (func (export "value") (result s32) (canon lift (core func $code "zero")))
+    (func (export "increment") (param "by" s64) (result s64) (canon lift (core func $code "same")))
+    (func (export "value") (result u64) (canon lift (core func $code "zero")))
     (func (export "charge") (canon lift (core func $code "none")))
     (func (export "close-day") (canon lift (core func $code "none"))))"#;
 
@@ -177,10 +177,7 @@ impl Page {
             let moved = format!(" {}{directory}", repository.display());
             text = text.replace(&format!(" {directory}"), &moved);
         }
-        let mut all = vec![Step::new(format!(
-            "source {}/tests/e2e/documentation/guide_commands.sh",
-            root().display()
-        ))];
+        let mut all = vec![source_functions()];
         all.extend(steps(&text));
         let network = match self.tool() {
             Some(_) => Network::Shared,
@@ -188,6 +185,12 @@ impl Page {
         };
         session.check(&self.path, &all, network)
     }
+}
+
+/// The step that defines the functions of `guide_commands.sh`.
+pub(crate) fn source_functions() -> Step {
+    let file = root().join("tests/e2e/documentation/guide_commands.sh");
+    Step::new(format!("source {}", file.display()))
 }
 
 /// Adds the components that pages deploy without building them.

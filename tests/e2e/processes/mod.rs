@@ -3,6 +3,7 @@
 mod clocks;
 mod crash_durability;
 mod data_dir_lock;
+mod demo_scripts;
 mod disk_full;
 mod disk_write_failure;
 mod join;

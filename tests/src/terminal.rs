@@ -8,7 +8,7 @@ use crate::process::{spawn, tied};
 use crate::requirements::require_program;
 
 /// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of
-/// `oprc` itself.
+/// `oprc` itself. The terminal has 200 columns, unless `env` sets `TEST_COLUMNS`.
 ///
 /// # Panics
 /// If the command cannot be started, or `script` is missing, which makes the terminal.
@@ -24,8 +24,7 @@ pub async fn in_terminal(args: &[&str], dir: &Path, env: &[(&str, &str)]) -> Str
         .map(quoted)
         .collect();
     let mut command = tied("script");
-    // a new terminal has no width, and tables would have one character in each line
-    let line = format!("stty columns 200; {}", words.join(" "));
+    let line = format!("stty columns ${{TEST_COLUMNS:-200}}; {}", words.join(" "));
     command
         .args(["--quiet", "--command", &line, "/dev/null"])
         .current_dir(dir);

@@ -163,8 +163,9 @@ pub(crate) fn table_of_rows(rows: impl IntoIterator<Item = Vec<String>>) -> Stri
 /// height.
 fn padded_table(rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
-    // Unit tests inherit the terminal of `cargo test`, and must not depend on its width.
-    if cfg!(test) {
+    // Unit tests inherit the terminal of `cargo test`, and must not depend on its width. A
+    // terminal whose size was never set, such as that of a CI job, reports a width of 0.
+    if cfg!(test) || table.width() == Some(0) {
         table.force_no_tty();
     }
     table

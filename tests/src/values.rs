@@ -95,7 +95,11 @@ impl<'a> Values<'a> {
                 rng,
             );
         }
-        if let Some(ways) = schema["anyOf"].as_array() {
+        // The documents have `then` only after an `if` that always holds.
+        if let Some(exact) = schema.get("then") {
+            return self.make(exact, rng);
+        }
+        if let Some(ways) = schema["anyOf"].as_array().or(schema["oneOf"].as_array()) {
             return self.make(ways.choose(rng).expect("there is a way"), rng);
         }
         if let Some(value) = schema.get("const") {
@@ -134,7 +138,8 @@ impl<'a> Values<'a> {
         let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
         let mut members = Map::new();
         for (name, schema) in schema["properties"].as_object().into_iter().flatten() {
-            if required.iter().any(|one| one == name) || rng.random_bool(0.5) {
+            let has_no_value = schema["minimum"] == 1 && schema["maximum"] == 0;
+            if required.iter().any(|one| one == name) || !has_no_value && rng.random_bool(0.5) {
                 members.insert(name.clone(), self.make(schema, rng));
             }
         }
@@ -170,26 +175,12 @@ fn number(schema: &Value, rng: &mut StdRng) -> Value {
     Number::from_f64(number).map_or(Value::Null, Value::Number)
 }
 
-/// A random string. The only patterns in these schemas are those of digits and of base64.
+/// A random string. The only pattern in these schemas is that of base64.
 fn text(schema: &Value, rng: &mut StdRng) -> String {
     if schema["contentEncoding"] == "base64" {
         let mut bytes = vec![0; rng.random_range(0..8)];
         rng.fill_bytes(&mut bytes);
         return STANDARD.encode(bytes);
-    }
-    if schema.get("pattern").is_some() {
-        let ends = [
-            "0",
-            "18446744073709551615",
-            "9223372036854775807",
-            "-9223372036854775808",
-            "-0",
-        ];
-        return if rng.random_bool(0.5) {
-            rng.random::<i64>().to_string()
-        } else {
-            (*ends.choose(rng).expect("five of them")).to_owned()
-        };
     }
     let least = schema["minLength"].as_u64().unwrap_or(0);
     let most = schema["maxLength"].as_u64().unwrap_or(6);

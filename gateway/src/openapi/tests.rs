@@ -15,18 +15,18 @@ use serde_json::{Value, json};
 use crate::routes::gateway_document;
 use crate::test_types::{list, named, names, option, record, result, variant};
 
-fn class_document(class: &Class) -> Value {
+pub(super) fn class_document(class: &Class) -> Value {
     super::class_document::class_document(&gateway_document(), class, false)
 }
 
 /// Validates values against one schema.
-struct Validator {
+pub(super) struct Validator {
     schemas: Schemas,
     index: SchemaIndex,
 }
 
 impl Validator {
-    fn new(document: &Value, pointer: &str) -> Self {
+    pub(super) fn new(document: &Value, pointer: &str) -> Self {
         let mut compiler = Compiler::new();
         compiler.set_default_draft(Draft::V2020_12);
         compiler
@@ -38,11 +38,11 @@ impl Validator {
         Self { schemas, index }
     }
 
-    fn of_schema(schema: &Value) -> Self {
+    pub(super) fn of_schema(schema: &Value) -> Self {
         Self::new(schema, "")
     }
 
-    fn accepts(&self, value: &Value) -> bool {
+    pub(super) fn accepts(&self, value: &Value) -> bool {
         self.schemas.validate(value, self.index).is_ok()
     }
 
@@ -216,7 +216,7 @@ fn document_of_the_deepest_type_can_be_parsed() {
         let ty = (0..levels).fold(WitType::Bool, |ty, _| wrap(ty));
         let text = class_document(&class_with(&[ty])).to_string();
         let document: Value = serde_json::from_str(&text).unwrap();
-        let validator = Validator::new(&document, "/components/schemas/m0.arguments");
+        let validator = Validator::new(&document, "/components/schemas/M0Arguments");
         let example = document.pointer("/paths/~1api~1v1~1classes~1Types~1functions~1m0/post/requestBody/content/application~1json/example");
         validator.expect(example.unwrap());
         assert!(!validator.accepts(&json!({ "value": 1 })));
@@ -381,41 +381,34 @@ fn schemas_accept_the_values_of_composite_types() {
 }
 
 #[test]
-fn arguments_are_an_object_or_an_array() {
+fn arguments_are_an_object_and_no_arguments_are_no_body() {
     let params = named([
         ("a", option(WitType::U8)),
-        ("b", WitType::U8),
+        ("b", WitType::U64),
         ("c", option(WitType::U8)),
     ]);
-    let validator = |params: &[(String, WitType)]| {
-        let class = Class {
-            methods: vec![Method::from_wit("m", params, None)],
-            ..Class::default()
-        };
-        Validator::new(&class_document(&class), "/components/schemas/m.arguments")
-    };
-    let with_params = validator(&params);
-    for valid in [
-        json!({ "b": 1 }),
-        json!({ "a": null, "b": 1, "c": 2 }),
-        json!([null, 1]),
-        json!([1, 1, 1]),
-    ] {
-        with_params.expect(&valid);
-    }
+    let document = class_document(&Class {
+        name: "Types".into(),
+        methods: vec![
+            Method::from_wit("add", &params, None),
+            Method::from_wit("close", &[], None),
+        ],
+        ..Class::default()
+    });
+    let validator = Validator::new(&document, "/components/schemas/AddArguments");
+    validator.expect(&json!({ "b": u64::MAX }));
+    validator.expect(&json!({ "a": null, "b": 1, "c": 2 }));
     for invalid in [
         json!({}),
+        json!({ "b": "1" }),
         json!({ "b": 1, "d": 1 }),
-        json!([null]),
-        json!([1, 1, 1, 1]),
-        json!(1),
+        json!([null, 1]),
         json!(null),
     ] {
-        assert!(!with_params.accepts(&invalid), "{invalid}");
+        assert!(!validator.accepts(&invalid), "{invalid}");
     }
-    let without_params = validator(&[]);
-    assert!(without_params.accepts(&json!({})) && without_params.accepts(&json!([])));
-    assert!(!without_params.accepts(&json!([1])));
+    let close = &document["paths"]["/api/v1/classes/Types/functions/close"]["post"];
+    assert!(close.is_object() && close.get("requestBody").is_none());
 }
 
 thread_local! {

@@ -74,6 +74,11 @@ class TypeNames:
             self._names[cls, is_argument] = name
         return self._names[cls, is_argument]
 
+    def title_of(self, cls: type, name: str) -> Schema:
+        """`LineInput` has the title `Line`, by which OpenAPI gives both forms one schema."""
+        returned = self._names.get((cls, False), name)
+        return {} if returned == name else {"title": returned}
+
     def _unused(self, stem: str) -> str:
         names = itertools.chain([stem], (f"{stem}{number}" for number in itertools.count(2)))
         return next(name for name in names if name not in self._names.values())
@@ -122,7 +127,7 @@ class SchemaWriter:
         if name not in self.definitions:
             self.definitions[name] = {}  # ends the recursion of a type that contains itself
             text = docstring_of(cls) if issubclass(cls, enum.Enum) else description_of(cls).text
-            self.definitions[name] = described(define(), text)
+            self.definitions[name] = described(define(), text) | self.names.title_of(cls, name)
         return {"$ref": f"#/$defs/{name}"}
 
     def _record(self, codec: RecordCodec) -> Schema:

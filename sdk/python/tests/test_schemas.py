@@ -107,6 +107,8 @@ class SchemasTest(unittest.TestCase):
                 "Patch": ["title"],
             },
         )
+        titles = {name: schema.get("title") for name, schema in definitions.items()}
+        self.assertEqual(titles, {"Card": None, "CardInput": "Card", "Patch": None})
 
     def test_types_of_the_same_name_stay_apart(self) -> None:
         twin = make_dataclass("Card", [("digits", str)])

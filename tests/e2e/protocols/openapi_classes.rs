@@ -1,4 +1,4 @@
-//! The OpenAPI document of a class allows exactly the arguments that its methods accept.
+//! The OpenAPI document of a class allows the arguments that its methods accept by name.
 
 use oprc_tests::openapi::Document;
 use oprc_tests::values::Values;
@@ -30,11 +30,13 @@ async fn examples_work(server: Server) {
         let document = Document::read(&http, &format!("{}/openapi.json", class.path())).await;
         for (path, item) in document.value["paths"].as_object().unwrap() {
             let example = &item["post"]["requestBody"]["content"]["application/json"]["example"];
-            let reply = http
-                .post(path.replace("{id}", "o"))
-                .json(example)
-                .send()
-                .await;
+            let call = http.post(path.replace("{id}", "o"));
+            let call = if example.is_null() {
+                call
+            } else {
+                call.json(example)
+            };
+            let reply = call.send().await;
             document.expect(&reply);
             // 400 means invalid arguments, or a function that needs an object; other statuses come
             // from the method
@@ -63,17 +65,16 @@ async fn methods_accept_exactly_the_values_of_their_schemas(server: Server) {
     let http = server.http();
     let document = Document::read(&http, &format!("{}/openapi.json", class.path())).await;
     let mut rng = seed::rng("methods_accept_exactly_the_values_of_their_schemas");
-    let schemas = document.value["components"]["schemas"].as_object().unwrap();
-    let methods: Vec<_> = schemas
-        .keys()
-        .filter_map(|name| name.strip_suffix(".arguments"))
-        .collect();
-    assert_eq!(methods.len(), 43, "{methods:?}");
-    for method in methods {
-        let values = Values::of(
-            &document.value,
-            &format!("/components/schemas/{method}.arguments"),
-        );
+    let paths = document.value["paths"].as_object().unwrap();
+    let methods = paths.iter().filter_map(|(path, item)| {
+        let body = &item["post"]["requestBody"]["content"]["application/json"];
+        let (_, method) = path.split_once("/functions/")?;
+        Some((method, body["schema"]["$ref"].as_str()?))
+    });
+    let methods: Vec<_> = methods.collect();
+    assert_eq!(methods.len(), 40, "{methods:?}");
+    for (method, reference) in methods {
+        let values = Values::of(&document.value, &reference[1..]);
         for _ in 0..GOOD {
             let arguments = values.good(&mut rng);
             // results are bounded, and these two return a large result for a large number
@@ -112,6 +113,10 @@ async fn methods_accept_exactly_the_values_of_their_schemas(server: Server) {
         }
         for _ in 0..BAD {
             let arguments = values.bad(&mut rng);
+            // the server also takes arguments by position
+            if arguments.is_array() {
+                continue;
+            }
             let reply = class.function(method).json(&arguments).send().await;
             assert_eq!(
                 reply.status, 400,
@@ -145,7 +150,11 @@ async fn own_errors_are_documented(server: Server) {
                 .expect(422),
         );
     }
-    let point = &document.value["components"]["schemas"]["checked-point.error"];
+    let path = format!("{}/functions/checked-point", types.path());
+    let problem = &document.value["paths"][path]["post"]["responses"]["422"]["content"];
+    let error = &problem["application/problem+json"]["schema"]["then"]["properties"]["error"];
+    let reference = error["anyOf"][0]["$ref"].as_str().unwrap();
+    let point = document.value.pointer(&reference[1..]).unwrap();
     assert_eq!(point["required"], json!(["x", "y"]), "{point}");
     let raw = types
         .function("checked-bytes")
@@ -191,12 +200,12 @@ async fn document_follows_the_newest_revision(server: Server) {
     );
     assert!(
         first["components"]["schemas"]
-            .get("increment.arguments")
+            .get("IncrementArguments")
             .is_some()
     );
     assert!(
         second["components"]["schemas"]
-            .get("increment.arguments")
+            .get("IncrementArguments")
             .is_none()
     );
 }

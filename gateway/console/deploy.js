@@ -13,6 +13,7 @@ export function deployForm({ signal }) {
   const clear = () => result.replaceChildren(); // it is about other input
   const textInput = () => h("input", { autocomplete: "off", spellcheck: "false", oninput: clear });
   const name = textInput();
+  const accept = textInput();
   const loseState = textInput();
   const force = h("input", { type: "checkbox", onchange: clear });
   const pauseWorkflows = h("input", { type: "checkbox", onchange: clear });
@@ -59,6 +60,8 @@ export function deployForm({ signal }) {
       if (!manifest && !name.value) throw new Error("Name the class, or choose a manifest.");
       const query = {
         class: name.value.trim(),
+        // The flags of a hint can be pasted as they are.
+        accept: accept.value.split(/[\s,]+/).filter((word) => word !== "--accept"),
         force: force.checked || undefined,
         pause_workflows: pauseWorkflows.checked || undefined,
         fail_messages: failMessages.checked || undefined,
@@ -111,7 +114,13 @@ export function deployForm({ signal }) {
       h("span", {}, "Canary ", h("small", {}, "percentage of the objects; empty for all")),
       canary,
     ),
-    h("label", { class: "check" }, force, "Allow changes that break callers"),
+    h(
+      "label",
+      {},
+      h("span", {}, "Accepted changes ", h("small", {}, "their names in the hint of a refusal")),
+      accept,
+    ),
+    h("label", { class: "check" }, force, "Allow all changes that break callers"),
     h("label", { class: "check" }, pauseWorkflows, "Allow changes that pause waiting workflows"),
     h("label", { class: "check" }, failMessages, "Allow changes that reject waiting messages"),
     h(

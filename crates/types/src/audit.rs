@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::access::{ChangeKey, KeyChange, TokenHash};
 use crate::catalog::{Labels, NodeState};
+use crate::consent::class_of;
 use crate::error::{Code, Execution, Problem};
 use crate::id::NodeId;
 use crate::limits::AUDIT_DETAILS_BYTES_MAX;
@@ -22,8 +23,12 @@ const NAMED_FIELDS_MAX: usize = 32;
 /// Describes an operation, once for each class if it has several. Returns nothing if the audit log
 /// does not record it, because it reads or calls. For writes, see [`describe_write`].
 pub fn describe(op: &Op, initiator: &Initiator) -> Vec<AuditedOperation> {
-    let of_classes = |name: &str, classes: &[String], details: Value| {
-        let one = |class: &String| of_class(name, class, details.clone());
+    let of_classes = |name: &str, classes: &[String], accepted: &[String], details: Value| {
+        let one = |class: &String| {
+            let mut details = details.clone();
+            details["accept"] = accepted_for(class, classes.iter(), accepted);
+            of_class(name, class, details)
+        };
         classes.iter().map(one).collect()
     };
     let mut operations: Vec<AuditedOperation> = match op {
@@ -32,13 +37,18 @@ pub fn describe(op: &Op, initiator: &Initiator) -> Vec<AuditedOperation> {
             let one = |it: &ClassDeployment| of_class(name, &it.class, deployment(deploy, it));
             deploy.classes.iter().map(one).collect()
         }
-        Op::Promote(request) => of_classes("promote-canary", &request.classes, Value::Null),
+        Op::Promote(request) => of_classes(
+            "promote-canary",
+            &request.classes,
+            &request.accepted,
+            json!({}),
+        ),
         Op::RollBack(request) => {
             let mut details = json!({ "to": request.version });
             if !request.lose_state.is_empty() {
                 details["lose_state"] = json!(request.lose_state);
             }
-            of_classes("roll-back", &request.classes, details)
+            of_classes("roll-back", &request.classes, &request.accepted, details)
         }
         op => of_one_subject(op).into_iter().collect(),
     };
@@ -190,6 +200,7 @@ fn of_class(name: &str, class: &str, details: Value) -> AuditedOperation {
 /// configuration, and how it was deployed.
 fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
     let settings = &class.settings;
+    let classes = deploy.classes.iter().map(|it| &it.class);
     let access = settings.access.clone().unwrap_or_default();
     let config: Vec<&str> = settings
         .config
@@ -204,6 +215,7 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
     json!({
         "percent": deploy.canary_percent,
         "force": deploy.force,
+        "accept": accepted_for(&class.class, classes, &deploy.accepted),
         "lose_state": class.lose_state,
         "pause_workflows": deploy.pause_workflows,
         "fail_messages": deploy.fail_messages,
@@ -227,6 +239,21 @@ fn deployment(deploy: &Deploy, class: &ClassDeployment) -> Value {
         "sockets_without_read": settings.socket.as_ref().map(|socket| socket.allows_without_read),
         "config": config,
     })
+}
+
+/// The `accepted` names for the record of `class`: all but those that begin with another of the
+/// `classes` of the request.
+fn accepted_for<'a>(
+    class: &str,
+    classes: impl Iterator<Item = &'a String>,
+    accepted: &[String],
+) -> Value {
+    let others: BTreeSet<_> = classes
+        .map(String::as_str)
+        .filter(|it| *it != class)
+        .collect();
+    let own = accepted.iter().filter(|it| !others.contains(class_of(it)));
+    own.map(String::as_str).collect()
 }
 
 /// A list whose absence allows all. [`text`] omits empty lists, so one that allows none becomes a

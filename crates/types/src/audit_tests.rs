@@ -307,6 +307,37 @@ fn deployment_names_its_security_settings() {
 }
 
 #[test]
+fn each_class_has_the_accepted_changes_that_are_not_those_of_another() {
+    let classes = ["A", "B"].map(str::to_owned);
+    let accepted = ["A.m:removed", "B:recompile", "C.trigger-1:x"].map(str::to_owned);
+    let part = |class| ClassDeployment {
+        class,
+        ..ClassDeployment::default()
+    };
+    let deploy = Op::Deploy(Box::new(Deploy {
+        classes: classes.clone().map(part).into(),
+        accepted: accepted.to_vec(),
+        ..Deploy::default()
+    }));
+    let rollback = Op::RollBack(Rollback {
+        classes: classes.to_vec(),
+        accepted: accepted.to_vec(),
+        ..Rollback::default()
+    });
+    for op in [deploy, rollback] {
+        let records = describe(&op, &Initiator::default());
+        let details: Vec<_> = records.iter().map(|it| it.details.as_str()).collect();
+        assert_eq!(
+            details,
+            [
+                r#"{"accept":["A.m:removed","C.trigger-1:x"]}"#,
+                r#"{"accept":["B:recompile","C.trigger-1:x"]}"#
+            ]
+        );
+    }
+}
+
+#[test]
 fn largest_change_of_a_configuration_is_described_completely() {
     let name = "x".repeat(CONFIG_NAME_BYTES_MAX);
     let entry = ConfigEntry {

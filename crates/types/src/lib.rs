@@ -15,6 +15,7 @@ pub mod access;
 pub mod audit;
 pub mod catalog;
 pub mod clock;
+pub mod consent;
 pub mod dependencies;
 pub mod egress;
 pub mod error;

@@ -5,24 +5,26 @@
 //! warning. It refuses the deployment if it is nearly that of a known class.
 
 use oprc_types::catalog::{CatalogView, ClassUse};
+use oprc_types::consent::change_name;
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{ClassDeployment, Deploy};
 use oprc_wasm::LoadedComponent;
 
+use super::consent::Objection;
+
 /// From this length on, a name can have two typing errors.
 const LONG_NAME_BYTES: usize = 8;
 
-/// Returns the warnings about the classes that the triggers of `part` call. They include the
-/// classes that its component calls, unless an earlier class has the same component.
-///
-/// # Errors
-/// `invalid-component` for a name that seems misspelt, unless the deployment is forced.
+/// Checks the classes that the triggers of `part` call, and those that its component calls, unless
+/// an earlier class has the same component. Returns an objection for each name that seems misspelt,
+/// and adds a warning for each other unknown name.
 pub(super) fn check_callees(
     view: &CatalogView,
     deploy: &Deploy,
     part: &ClassDeployment,
     component: &LoadedComponent,
-) -> Result<Vec<String>, Problem> {
+    warnings: &mut Vec<String>,
+) -> Vec<Objection> {
     let first = deploy.classes.iter().find(|it| it.digest == part.digest);
     let mut callees = Vec::new();
     if first.is_none_or(|first| first.class == part.class) {
@@ -34,24 +36,25 @@ pub(super) fn check_callees(
         callees.push((caller, trigger.class.as_str()));
     }
     if callees.is_empty() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
 
     let known = known_classes(view, deploy);
-    let mut warnings = Vec::new();
+    let mut objections = Vec::new();
     for (caller, name) in callees.into_iter().filter(|it| !known.contains(&it.1)) {
         let fault = format!("{caller} calls the class {name}, which is not deployed");
-        match known.iter().find(|other| is_misspelling(name, other)) {
-            Some(meant) if !deploy.force => {
-                let detail = format!("{fault}; did you mean {meant}?");
-                return Err(Problem::new(Code::InvalidComponent, detail).hint(format!(
-                    "correct the name; if it is right, deploy {name} first, or add --force"
-                )));
-            }
-            _ => warnings.push(format!("{fault}, or which it may not use")),
-        }
+        let Some(meant) = known.iter().find(|other| is_misspelling(name, other)) else {
+            warnings.push(format!("{fault}, or which it may not use"));
+            continue;
+        };
+        let detail = format!("{fault}; did you mean {meant}?");
+        let hint = format!("correct the name; if it is right, deploy {name} first");
+        objections.push(Objection {
+            name: change_name(&[&part.class], &["calls", name]),
+            problem: Problem::new(Code::InvalidComponent, detail).hint(hint),
+        });
     }
-    Ok(warnings)
+    objections
 }
 
 /// The classes of the deployment, and the deployed ones that one of them may use. A deployer does

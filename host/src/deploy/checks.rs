@@ -5,6 +5,7 @@ use std::sync::Arc;
 use oprc_odgm::{ClassChange, NewRevision};
 use oprc_types::catalog::{AssetSettings, Class};
 use oprc_types::clock::now_ms;
+use oprc_types::consent::{FORCE_FLAG, change_name};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::indexes::fit_indexes_to_state;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::callees::check_callees;
 use super::confinement::keep_confinement;
+use super::consent::Consent;
 use super::context::DeployContext;
 use super::state_loss::{canary_refusal, record_consent};
 use super::trigger_targets::rejected_triggers;
@@ -26,8 +28,10 @@ pub(super) struct Checked {
     pub(super) revisions: Vec<NewRevision>,
     /// For each class, the warnings about its component and its state.
     pub(super) warnings: Vec<Vec<String>>,
-    /// What the catalog would deploy, or all reasons against the deployment.
-    pub(super) verdict: Result<Vec<Deployed>, Problem>,
+    /// What the catalog would deploy, without the classes that no consent would make acceptable.
+    pub(super) planned: Vec<Deployed>,
+    /// All reasons against the deployment.
+    pub(super) refusal: Option<Problem>,
 }
 
 /// Checks all classes of a deployment, also after one of them has failed.
@@ -37,18 +41,20 @@ pub(super) struct Checked {
 pub(super) async fn check_deployment(
     host: &DeployContext,
     deploy: &Deploy,
+    consent: &Consent,
     deadline: Instant,
 ) -> Result<Checked, Problem> {
     let mut revisions = Vec::new();
     let mut refusals = Vec::new();
+    let mut objections = Vec::new();
     let mut warnings = Vec::new();
     for part in &deploy.classes {
-        let component = load_uploaded(host, part, deploy.force, deadline).await?;
+        let retries = consent.accepts(&change_name(&[&part.class], &["recompile"])) || deploy.force;
+        let component = load_uploaded(host, part, retries, deadline).await?;
         let mut own_warnings = warnings_about(host, &component, deploy, part);
-        match check_callees(&host.odgm.catalog().view(), deploy, part, &component) {
-            Ok(unknown) => own_warnings.extend(unknown),
-            Err(problem) => refusals.push(problem),
-        }
+        let view = host.odgm.catalog().view();
+        let misspelt = check_callees(&view, deploy, part, &component, &mut own_warnings);
+        objections.extend(consent.overrule(misspelt, deploy.force, &mut own_warnings));
         let mut confined = part.clone();
         if !deploy.unconfine {
             match keep_confinement(host, &mut confined) {
@@ -71,20 +77,17 @@ pub(super) async fn check_deployment(
 
     let changes = revisions.iter().cloned().map(ClassChange::from).collect();
     let planned = host.odgm.catalog().preview(changes, now_ms());
-    refusals.extend(planned.as_ref().err().cloned());
-    let versions = planned.as_deref().unwrap_or_default();
+    let planned = planned.unwrap_or_else(|refusal| {
+        refusals.push(refusal);
+        let plan = |revision| plan_with_all_consents(host, revision);
+        revisions.iter().filter_map(plan).collect()
+    });
     for (part, warnings) in deploy.classes.iter().zip(&mut warnings) {
-        if let Some(next) = versions.iter().find(|it| it.class.name == part.class) {
+        if let Some(next) = planned.iter().find(|it| it.class.name == part.class) {
+            consent.mark_matched(&next.accepted);
             refusals.extend(canary_refusal(&host.odgm.catalog().view(), next, part));
-            let rejected = rejected_triggers(&host.odgm.catalog().view(), versions, &next.class);
-            if deploy.force {
-                warnings.extend(rejected.into_iter().map(|problem| problem.detail));
-            } else {
-                refusals.extend(rejected.into_iter().map(|problem| {
-                    let hint = format!("{}; deploy that first, or add --force", problem.hint);
-                    problem.hint(hint)
-                }));
-            }
+            let rejected = rejected_triggers(&host.odgm.catalog().view(), &planned, &next.class);
+            objections.extend(consent.overrule(rejected, deploy.force, warnings));
         }
         let revision = revisions.iter().find(|it| it.class.as_str() == part.class);
         let Some(reason) = revision.and_then(|it| why_irreversible(host, it)) else {
@@ -99,12 +102,28 @@ pub(super) async fn check_deployment(
         warnings.push(reason);
     }
 
-    let verdict = Problem::combine(&refusals).map_or(planned, Err);
+    refusals.extend(consent.refusal(objections, |flags| {
+        let flags = flags.as_deref().unwrap_or(FORCE_FLAG);
+        format!("to deploy although these calls would fail, add {flags}")
+    }));
     Ok(Checked {
         revisions,
         warnings,
-        verdict,
+        planned,
+        refusal: Problem::combine(&refusals),
     })
+}
+
+/// What a refused revision would deploy with each possible consent. With that, the later checks add
+/// their reasons to the same refusal, and a dry run shows the changes.
+fn plan_with_all_consents(host: &DeployContext, revision: &NewRevision) -> Option<Deployed> {
+    let revision = NewRevision {
+        force: true,
+        lose_state: vec![ClassDeployment::ANY_FIELD.to_owned()],
+        ..revision.clone()
+    };
+    let planned = host.odgm.catalog().preview(vec![revision.into()], now_ms());
+    planned.ok()?.pop()
 }
 
 /// Why no rollback could undo a revision, and what would.
@@ -131,18 +150,18 @@ fn load_purpose(host: &DeployContext, digest: &Digest) -> LoadPurpose {
     }
 }
 
-/// Compiles and loads the component of a class. `force` tries one again that was refused before.
+/// Compiles and loads the component of a class. With `retries`, also one that was refused before.
 async fn load_uploaded(
     host: &DeployContext,
     deploy: &ClassDeployment,
-    force: bool,
+    retries: bool,
     deadline: Instant,
 ) -> Result<Arc<LoadedComponent>, Problem> {
     let runtime = &host.classes.runtime;
     let odgm = &host.odgm;
     let class = ClassName::parse(&deploy.class)?;
     let digest = Digest::from_bytes(&deploy.digest)?;
-    if force {
+    if retries {
         runtime.compiler().forget_refusal(&digest);
     }
     let team = deploy.settings.team();
@@ -179,11 +198,14 @@ async fn check_revision(
     }
     let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
-    let serves_http = component.serves_http(&class) || deploy.settings.assets().is_some();
+    let serves_http =
+        component.serves_http(&class, &deploy.settings) || deploy.settings.assets().is_some();
     if deploy.settings.http.is_some() && !serves_http {
         let detail = "the manifest has [class.http], but the class has no HTTP handler or assets";
-        return Err(Problem::new(Code::Invalid, detail)
-            .hint("add a handler to the class, or name a folder in http.assets"));
+        return Err(Problem::new(Code::Invalid, detail).hint(
+            "add a handler to the class, or name a folder in http.assets; a class with \
+                   `interface` needs `http_handler = true` to use the handler of its component",
+        ));
     }
     if let Some(settings) = deploy.settings.assets() {
         let classes = &host.classes;
@@ -215,6 +237,7 @@ async fn check_revision(
         state,
         doc,
         force: whole.force,
+        accepted: whole.accepted.clone(),
         lose_state: deploy.lose_state,
         canary: whole.canary_percent,
         start: None,
@@ -243,7 +266,13 @@ fn warnings_about(
              table `[[class]]` in the manifest, in place of `[class]`"
         )
     });
-    component.warnings().into_iter().chain(left_out).collect()
+    let sharing = deploy.classes.iter().filter(|it| it.digest == part.digest);
+    let choices: Vec<_> = sharing
+        .map(|it| (it.class.as_str(), it.settings.exports.as_ref()))
+        .collect();
+    let mut warnings = component.warnings();
+    warnings.extend(left_out.chain(component.choice_warnings(&choices)));
+    warnings
 }
 
 /// Checks that the settings of an upload without a manifest are still those of its class. The

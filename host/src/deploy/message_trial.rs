@@ -2,7 +2,7 @@
 //!
 //! Without that, a message would fail only when it is due, long after its sender has committed. A
 //! timer waits in the partition of its sender, so all partitions are searched. That happens only if
-//! a version accepts less than the deployed one, as after a rollback or a forced deployment.
+//! a version accepts less than the deployed one, as after a rollback or an accepted change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use oprc_types::catalog::{Canary, Class, Method};
+use oprc_types::consent::{ACCEPTED_MAX, change_name};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::PartitionId;
 use oprc_types::limits::DEADLINE_MS_MAX;
@@ -19,6 +20,7 @@ use oprc_types::wire::{Deployed, MessageStage, MessagesTried, RejectedMessages, 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::consent::{Consent, Objection};
 use super::context::DeployContext;
 use super::trigger_targets::broken_triggers;
 use crate::problems::is_unfinished;
@@ -30,25 +32,22 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const ACCEPTED_SEARCH_MAX: Duration = Duration::from_secs(5);
 /// The partitions that are searched at once.
 const PARALLEL_PARTITIONS: usize = 8;
-/// The methods of a class that a refusal lists.
-const LISTED_MAX: usize = 10;
 
 const REMEDY: &str = "wait until these messages have run, cancel the timers with `oprc work \
                       cancel`, or deploy a version that accepts them";
-const ACCEPT: &str = "to let the messages fail and become dead letters, add --fail-messages \
-                      (fail_messages=true)";
 
 /// The rejected messages of a class so far, by the name of their method.
 type Findings = Mutex<BTreeMap<String, RejectedMessages>>;
 
-/// Checks each of the `planned` versions, and returns the warnings for each. If the deployer
-/// `accepts` failures, they are only warnings.
+/// Checks each of the `planned` versions, and returns the warnings for each. Failures are only
+/// warnings if the deployer has named them in `consent`, or `accepts` all.
 ///
 /// # Errors
 /// `conflict` with the methods whose messages would fail; `deadline` if a partition is silent.
 pub(super) async fn try_messages(
     host: &DeployContext,
     planned: &[Deployed],
+    consent: &Consent,
     accepts: bool,
     mut deadline: Instant,
 ) -> Result<Vec<Vec<String>>, Problem> {
@@ -69,7 +68,7 @@ pub(super) async fn try_messages(
         let Some(current) = view.class(name).filter(|it| it.id == next.class.id) else {
             // The messages of these triggers have failed before too, for lack of the class.
             let failing = broken_triggers(&view, planned, None, &next.class);
-            warnings.extend(failing.into_iter().map(|problem| problem.detail));
+            warnings.extend(failing.into_iter().map(|it| it.problem.detail));
             continue;
         };
         let after = class_after(current, next);
@@ -81,7 +80,7 @@ pub(super) async fn try_messages(
         let searched = match view.version().require(Feature::MessageTrial, "the check") {
             Ok(()) => match search(host, &after, &partitions, &findings, deadline).await {
                 Err(problem) if !accepts => {
-                    return Err(problem.hint(format!("try again later; {ACCEPT}")));
+                    return Err(problem.hint(format!("try again later; {}", advice(None))));
                 }
                 searched => searched,
             },
@@ -94,20 +93,18 @@ pub(super) async fn try_messages(
 
         let mut failures = describe(name, findings.into_inner());
         failures.extend(broken_triggers(&view, planned, Some(current), &after));
-        if accepts {
-            warnings.extend(failures.into_iter().map(|problem| problem.detail));
-        } else {
-            refusals.extend(failures);
-        }
+        refusals.extend(consent.overrule(failures, accepts, warnings));
     }
+    consent.refusal(refusals, advice).map_or(Ok(warnings), Err)
+}
 
-    match Problem::combine(&refusals) {
-        Some(refusal) => {
-            let hint = format!("{}\n{ACCEPT}", refusal.hint);
-            Err(refusal.hint(hint))
-        }
-        None => Ok(warnings),
-    }
+/// The last line of a hint, with the `flags` that name each failure.
+fn advice(flags: Option<String>) -> String {
+    let named = flags.map_or_else(String::new, |flags| format!("{flags}, or for any message "));
+    format!(
+        "to let the messages fail and become dead letters, add {named}--fail-messages \
+         (fail_messages=true)"
+    )
 }
 
 /// The class with its canary after `next` has taken effect.
@@ -136,8 +133,9 @@ fn accepts_less(before: &Class, after: &Class) -> bool {
 fn version_accepts_less(old: &Class, new: &Class) -> bool {
     let rules = |class: &Class, name: &str| {
         let settings = &class.settings;
-        let kind = settings.kind_of(name);
-        (kind, settings.is_atomic(name), settings.is_external(name))
+        let receivers = (settings.is_method(name), settings.is_function(name));
+        let marks = (settings.is_atomic(name), settings.is_external(name));
+        (settings.kind_of(name), receivers, marks)
     };
     let parameters = |method: &Method| MethodSchema {
         result: None,
@@ -241,12 +239,13 @@ async fn send(
     }
 }
 
-/// A problem for each method, beginning with the method that has most rejected messages.
-fn describe(class: &str, findings: BTreeMap<String, RejectedMessages>) -> Vec<Problem> {
+/// An objection for each method, beginning with the method that has most rejected messages.
+fn describe(class: &str, findings: BTreeMap<String, RejectedMessages>) -> Vec<Objection> {
     let mut findings = Vec::from_iter(findings);
     findings.sort_by_key(|(_, rejected)| std::cmp::Reverse(rejected.count));
-    let listed = findings.into_iter().take(LISTED_MAX);
-    let problems = listed.map(|(method, RejectedMessages { count, example })| {
+    // No request accepts all of these by name, so a further method cannot pass unseen.
+    let listed = findings.into_iter().take(ACCEPTED_MAX + 1);
+    let objections = listed.map(|(method, RejectedMessages { count, example })| {
         let what = if count == 1 {
             "timer or message"
         } else {
@@ -256,9 +255,12 @@ fn describe(class: &str, findings: BTreeMap<String, RejectedMessages>) -> Vec<Pr
             "{count} waiting {what} for `{method}` of {class} would be rejected, such as {}: {}",
             example.subject, example.detail
         );
-        Problem::not_run(Code::Conflict, detail).hint(REMEDY)
+        Objection {
+            name: change_name(&[class, &method], &["failing-messages"]),
+            problem: Problem::not_run(Code::Conflict, detail).hint(REMEDY),
+        }
     });
-    problems.collect()
+    objections.collect()
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@
 mod callees;
 mod checks;
 mod confinement;
+mod consent;
 mod context;
 mod deployments;
 mod distribution;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{ClassChange, NewRevision};
+use oprc_odgm::ClassChange;
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::access::Scopes;
 use oprc_types::catalog::Class;
@@ -10,13 +10,13 @@ use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::wire::{
-    AuditedOperation, ClassDeployment, Deploy, DeployAnswer, Deployed, DeployedClasses,
-    DeploymentPlan, DeploymentStart, DeploymentState, DeploymentStatus, Promotion, ReadDeployment,
-    Rollback,
+    AuditedOperation, Deploy, DeployAnswer, Deployed, DeployedClasses, DeploymentPlan,
+    DeploymentStart, DeploymentState, DeploymentStatus, Promotion, ReadDeployment, Rollback,
 };
 use tokio::time::Instant;
 
 use super::checks::{Checked, check_deployment, check_loads};
+use super::consent::Consent;
 use super::context::DeployContext;
 use super::deployments::{NewDeployment, Progress};
 use super::distribution::distribute;
@@ -25,7 +25,7 @@ use super::message_trial::try_messages;
 use super::state_loss::check_rollback;
 use super::trigger_targets::rejected_triggers;
 use super::unique_indexes::{check_unique_indexes, drop_unique_indexes};
-use super::upgrade_trial::try_upgrades;
+use super::upgrade_trial::{excused_classes, try_upgrades};
 use super::workflow_trial::{judge, may_pause_workflows, try_workflows};
 
 /// Time before the deadline for the response that the work is not done yet.
@@ -99,12 +99,14 @@ async fn prepare(
     progress: &Progress,
 ) -> Result<(Vec<ClassChange>, Vec<Vec<String>>), Problem> {
     let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
+    let consent = Consent::new(host, &deploy.accepted);
     let Checked {
         mut revisions,
         mut warnings,
-        verdict,
-    } = check_deployment(host, deploy, deadline).await?;
-    let planned = verdict?;
+        planned,
+        refusal,
+    } = check_deployment(host, deploy, &consent, deadline).await?;
+    refusal.map_or(Ok(()), Err)?;
 
     progress.begin(DeploymentState::Distributing);
     failpoint("before-spread");
@@ -118,16 +120,21 @@ async fn prepare(
         deadline,
     ))
     .await?;
-    add_warnings(&mut warnings, judge(pauses, deploy.pause_workflows)?);
+    add_warnings(
+        &mut warnings,
+        judge(pauses, &consent, deploy.pause_workflows)?,
+    );
 
     progress.begin(DeploymentState::Indexing);
     let checks = DataChecks {
+        consent: &consent,
         forces_upgrades: deploy.force,
         fails_messages: deploy.fail_messages,
         progress: Some(progress),
     };
     let failures = Box::pin(check_data(host, &planned, checks, deadline));
     add_warnings(&mut warnings, failures.await?);
+    add_warnings(&mut warnings, consent.unmatched_warnings(&planned));
 
     for (revision, start) in revisions.iter_mut().zip(starts) {
         revision.start = Some(start);
@@ -138,6 +145,7 @@ async fn prepare(
 
 /// The options of [`check_data`].
 struct DataChecks<'a> {
+    consent: &'a Consent,
     forces_upgrades: bool,
     fails_messages: bool,
     progress: Option<&'a Progress>,
@@ -153,10 +161,12 @@ async fn check_data(
 ) -> Result<Vec<Vec<String>>, Problem> {
     let checked = async {
         build_indexes(host, planned, deadline).await?;
-        let (force, progress) = (checks.forces_upgrades, checks.progress);
-        Box::pin(try_upgrades(host, planned, force, progress, deadline)).await?;
+        let (consent, progress) = (checks.consent, checks.progress);
+        let excused = excused_classes(planned, consent, checks.forces_upgrades);
+        Box::pin(try_upgrades(host, planned, excused, progress, deadline)).await?;
         Box::pin(check_unique_indexes(host, planned, deadline)).await?;
-        Box::pin(try_messages(host, planned, checks.fails_messages, deadline)).await
+        let accepts = checks.fails_messages;
+        Box::pin(try_messages(host, planned, consent, accepts, deadline)).await
     };
     let checked = checked.await;
     // After a timeout, a repeated command continues the build.
@@ -226,20 +236,10 @@ pub(crate) async fn preview(
 ) -> Result<Box<DeploymentPlan>, Problem> {
     host.odgm.catalog().catch_up().await;
     let deadline = deadline - RESPONSE_MARGIN;
-    let checked = check_deployment(host, deploy, deadline).await?;
-    // The plan also shows the changes that still need a consent.
-    let with_consent = |revision| {
-        let revision = NewRevision {
-            force: true,
-            lose_state: vec![ClassDeployment::ANY_FIELD.to_owned()],
-            ..revision
-        };
-        let planned = host.odgm.catalog().preview(vec![revision.into()], now_ms());
-        planned.ok()?.pop()
-    };
-    let revisions = checked.revisions.into_iter();
-    let planned: Vec<_> = revisions.filter_map(with_consent).collect();
-    let mut refusals = Vec::from_iter(checked.verdict.err());
+    let consent = Consent::new(host, &deploy.accepted);
+    let checked = check_deployment(host, deploy, &consent, deadline).await?;
+    let planned = checked.planned;
+    let mut refusals = Vec::from_iter(checked.refusal);
     let names = deploy.classes.iter().map(|part| &part.class);
     let mut warnings = named_warnings(names, checked.warnings);
 
@@ -253,15 +253,21 @@ pub(crate) async fn preview(
         ))
         .await?;
         let names = planned.iter().map(|next| &next.class.name);
-        match judge(pauses, deploy.pause_workflows) {
+        match judge(pauses, &consent, deploy.pause_workflows) {
             Ok(accepted) => warnings.extend(named_warnings(names, accepted)),
             Err(refusal) => refusals.push(refusal),
         }
     }
     let names = planned.iter().map(|next| &next.class.name);
-    match Box::pin(try_messages(host, &planned, deploy.fail_messages, deadline)).await {
-        Ok(accepted) => warnings.extend(named_warnings(names, accepted)),
+    let accepts = deploy.fail_messages;
+    match Box::pin(try_messages(host, &planned, &consent, accepts, deadline)).await {
+        Ok(accepted) => warnings.extend(named_warnings(names.clone(), accepted)),
         Err(refusal) => refusals.push(refusal),
+    }
+    // A dry run tries no upgrade hook, but the names for their failures must count as matched.
+    excused_classes(&planned, &consent, false);
+    if planned.len() == deploy.classes.len() {
+        warnings.extend(named_warnings(names, consent.unmatched_warnings(&planned)));
     }
     Ok(Box::new(DeploymentPlan {
         classes: planned.into_iter().map(|next| next.class).collect(),
@@ -310,6 +316,7 @@ pub(crate) async fn roll_back(
     Box::pin(redeploy(
         host,
         changes,
+        &request.accepted,
         request.pause_workflows,
         request.fail_messages,
         operations,
@@ -334,6 +341,7 @@ pub(crate) async fn promote(
         scopes,
         pause_workflows,
         fail_messages,
+        accepted,
     } = request;
     let has_canary = |name: &String| {
         let view = host.odgm.catalog().view();
@@ -351,6 +359,7 @@ pub(crate) async fn promote(
     Box::pin(redeploy(
         host,
         changes,
+        &accepted,
         pause_workflows,
         fail_messages,
         operations,
@@ -362,12 +371,13 @@ pub(crate) async fn promote(
 /// Switches classes to versions that the catalog has stored, and ends their running deployments.
 ///
 /// # Errors
-/// `conflict` if a class is removed meanwhile, if workflows would pause without `pause_workflows`,
-/// or if messages would fail without `fail_messages`; `invalid-component` if a component no longer
-/// loads; `deadline`, `unavailable`, `no-quorum`.
+/// `conflict` if a class is removed meanwhile, or if workflows would pause or messages would fail
+/// without a consent; `invalid-component` if a component no longer loads; `deadline`,
+/// `unavailable`, `no-quorum`.
 async fn redeploy(
     host: &DeployContext,
     changes: Vec<ClassChange>,
+    accepted: &[String],
     pause_workflows: bool,
     fail_messages: bool,
     operations: &[AuditedOperation],
@@ -381,8 +391,10 @@ async fn redeploy(
     }
     distribute(host, &planned, deadline).await?;
     let pauses = Box::pin(try_workflows(host, &planned, pause_workflows, deadline)).await?;
-    let mut warnings = judge(pauses, pause_workflows)?;
+    let consent = Consent::new(host, accepted);
+    let mut warnings = judge(pauses, &consent, pause_workflows)?;
     let checks = DataChecks {
+        consent: &consent,
         forces_upgrades: true, // objects that are not upgraded have the rows of the present hook
         fails_messages: fail_messages,
         progress: None,
@@ -392,8 +404,9 @@ async fn redeploy(
     // The targets of the triggers of a stored version may have changed since its deployment.
     for (next, warnings) in planned.iter().zip(&mut warnings) {
         let rejected = rejected_triggers(&catalog.view(), &planned, &next.class);
-        warnings.extend(rejected.into_iter().map(|problem| problem.detail));
+        consent.overrule(rejected, true, warnings);
     }
+    add_warnings(&mut warnings, consent.unmatched_warnings(&planned));
 
     // That can take long. After a purge, a version number names other code, whose reach was not
     // checked.

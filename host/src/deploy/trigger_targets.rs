@@ -4,21 +4,23 @@
 //! report a wrong target in time.
 
 use oprc_types::catalog::{CatalogView, Class, ClassUse, Trigger};
+use oprc_types::consent::change_name;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::triggers::SAME_ID;
 use oprc_types::wire::Deployed;
 
+use super::consent::Objection;
 use crate::commit::triggers::example_message;
 use crate::components::receiver_checks::{LaterCall, Receiver, check_once};
 
-/// Returns a problem for each trigger of `sender` whose target would reject its messages after the
-/// `planned` versions have taken effect. A target that is not deployed has no methods to check.
+/// Returns an objection for each trigger of `sender` whose target would reject its messages after
+/// the `planned` versions have taken effect. A target that is not deployed has no methods to check.
 pub(super) fn rejected_triggers(
     view: &CatalogView,
     planned: &[Deployed],
     sender: &Class,
-) -> Vec<Problem> {
+) -> Vec<Objection> {
     let check = |(trigger, number): (&Trigger, u32)| {
         let next = planned.iter().find(|it| it.class.name == trigger.class);
         let target = next.map(|it| &it.class).or(view.class(&trigger.class))?;
@@ -32,7 +34,7 @@ pub(super) fn rejected_triggers(
     triggers.filter_map(check).collect()
 }
 
-/// Returns a problem for each trigger of another class that `next` rejects, unless the `current`
+/// Returns an objection for each trigger of another class that `next` rejects, unless the `current`
 /// version of that class rejects it too. The classes in `planned` count with the triggers of their
 /// next versions.
 pub(super) fn broken_triggers(
@@ -40,8 +42,8 @@ pub(super) fn broken_triggers(
     planned: &[Deployed],
     current: Option<&Class>,
     next: &Class,
-) -> Vec<Problem> {
-    let mut problems = Vec::new();
+) -> Vec<Objection> {
+    let mut objections = Vec::new();
     for deployed in view.classes.iter().filter(|it| it.name != next.name) {
         let changed = planned.iter().find(|it| it.class.name == deployed.name);
         let sender: &Class = changed.map_or(deployed, |it| &it.class);
@@ -51,11 +53,11 @@ pub(super) fn broken_triggers(
                 && current.is_none_or(|current| check_trigger(sender, trigger, current).is_ok())
                 && let Err(problem) = check_trigger(sender, trigger, next)
             {
-                problems.push(describe(sender, number, trigger, &problem));
+                objections.push(describe(sender, number, trigger, &problem));
             }
         }
     }
-    problems
+    objections
 }
 
 /// Whether the deployer of either class may learn about the other one.
@@ -79,12 +81,16 @@ fn check_trigger(sender: &Class, trigger: &Trigger, target: &Class) -> Result<()
     Ok(())
 }
 
-fn describe(sender: &Class, number: u32, trigger: &Trigger, rejection: &Problem) -> Problem {
+fn describe(sender: &Class, number: u32, trigger: &Trigger, rejection: &Problem) -> Objection {
     let Trigger { class, method, .. } = trigger;
     let detail = format!(
         "trigger {number} of {} calls {class}.{method}, which would reject its messages: {}",
         sender.name, rejection.detail
     );
-    Problem::not_run(Code::Conflict, detail)
-        .hint("a trigger needs a method whose only parameter is the change")
+    let place = [sender.name.clone(), format!("trigger-{number}")];
+    Objection {
+        name: change_name(&place, &["rejected-by", class, method]),
+        problem: Problem::not_run(Code::Conflict, detail)
+            .hint("a trigger needs a method whose only parameter is the change"),
+    }
 }

@@ -9,12 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use oprc_types::catalog::Class;
+use oprc_types::consent::failing_upgrade_name;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::PartitionId;
 use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_types::wire::{Deployed, TrialProgress, TryUpgrade};
 use tokio::time::{Instant, sleep};
 
+use super::consent::Consent;
 use super::context::DeployContext;
 use super::deployments::Progress;
 use super::indexes::keep_indexes;
@@ -32,7 +34,8 @@ struct Trial<'a> {
     host: &'a DeployContext,
     planned: &'a [Deployed],
     progress: Option<&'a Progress>,
-    skips_failures: bool,
+    /// The classes whose hooks may fail.
+    excused: Vec<&'a str>,
     deadline: Instant,
     objects: AtomicU64,
     partitions: usize,
@@ -40,15 +43,29 @@ struct Trial<'a> {
     finished: AtomicUsize,
 }
 
+/// The `planned` classes whose hooks may fail in the trial: all if it is `forced`, and otherwise
+/// those that the deployer has named.
+pub(super) fn excused_classes<'a>(
+    planned: &'a [Deployed],
+    consent: &Consent,
+    forced: bool,
+) -> Vec<&'a str> {
+    let is_excused = |class: &&Class| {
+        consent.accepts(&failing_upgrade_name(&class.name, class.state_version())) || forced
+    };
+    let classes = planned.iter().map(|next| &next.class).filter(is_excused);
+    classes.map(|class| class.name.as_str()).collect()
+}
+
 /// Returns when the hooks of the `planned` versions have run on nearly all objects in their present
 /// state. Their indexes must be built.
 ///
 /// # Errors
-/// `conflict` with the failure of a hook, unless it `skips_failures`; `deadline`; `disk-full`.
+/// `conflict` with the failure of a hook, unless its class is `excused`; `deadline`; `disk-full`.
 pub(super) async fn try_upgrades(
     host: &DeployContext,
     planned: &[Deployed],
-    skips_failures: bool,
+    excused: Vec<&str>,
     progress: Option<&Progress>,
     deadline: Instant,
 ) -> Result<(), Problem> {
@@ -74,7 +91,7 @@ pub(super) async fn try_upgrades(
         host,
         planned,
         progress,
-        skips_failures,
+        excused,
         deadline,
         objects: AtomicU64::new(0),
         partitions: partitions.len(),
@@ -113,7 +130,7 @@ impl Trial<'_> {
                     partition,
                     index: index.clone(),
                     after,
-                    skips_failures: self.skips_failures,
+                    skips_failures: self.excused.contains(&class.name.as_str()),
                     is_serving,
                 };
                 next = self.step(request).await?;

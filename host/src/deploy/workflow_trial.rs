@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::catalog::Class;
+use oprc_types::consent::change_name;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_types::wire::{Deployed, PathTrial, TryWorkflows, WorkflowsTried};
 use tokio::time::{Instant, sleep};
 
+use super::consent::{Consent, Objection};
 use super::context::DeployContext;
 use crate::problems::is_unfinished;
 
@@ -26,13 +28,11 @@ const ACCEPTED_SILENCE: Duration = Duration::from_secs(10);
 /// of steps with a user's words can give each workflow a path of its own.
 const REPLAYS_MAX: u64 = 5_000;
 const WORKFLOWS_MAX: u64 = 200_000;
-/// The different failures of a class that a refusal lists.
+/// The different failures of a method that a refusal lists.
 const LISTED_MAX: usize = 5;
 
 const DECLARE: &str = "declare the change with flow.patched, flow.renamed or flow.removed, or \
                        wait until these workflows have ended";
-const ACCEPT: &str = "to let them pause until `oprc work retry` or `oprc work cancel --force`, \
-                      add --pause-workflows (pause_workflows=true)";
 
 /// The workflows that would pause for the same reason.
 struct Pause {
@@ -55,7 +55,7 @@ pub(super) fn may_pause_workflows(host: &DeployContext, next: &Deployed) -> bool
 /// What the trial of a class has found.
 #[derive(Default)]
 pub(super) struct ClassTrial {
-    pauses: Vec<Problem>,
+    pauses: Vec<Objection>,
     /// Why some workflows were not tried.
     gap: Option<String>,
 }
@@ -83,31 +83,44 @@ pub(super) async fn try_workflows(
             Ok(true) => None,
             Ok(false) => Some("there are too many".to_owned()),
             Err(problem) if accepts => Some(problem.detail),
-            Err(problem) => return Err(problem.hint(format!("try again later; {ACCEPT}"))),
+            Err(problem) => return Err(problem.hint(format!("try again later; {}", advice(None)))),
         };
         let tried: u64 = paths.values().map(|path| path.workflows).sum();
         let describe_gap =
             |reason| format!("only {tried} waiting workflows of {class} were tried: {reason}");
         trials.push(ClassTrial {
             gap: gap.map(describe_gap),
-            pauses: describe(class, paths),
+            pauses: objections(host, class, paths),
         });
     }
     Ok(trials)
 }
 
-/// Turns the result of [`try_workflows`] into a refusal, or into the warnings of each class.
-pub(super) fn judge(trials: Vec<ClassTrial>, accepts: bool) -> Result<Vec<Vec<String>>, Problem> {
-    let pauses: Vec<_> = trials.iter().flat_map(|it| it.pauses.clone()).collect();
-    if !accepts && let Some(refusal) = Problem::combine(&pauses) {
-        let hint = format!("{}\n{ACCEPT}", refusal.hint);
-        return Err(refusal.hint(hint.trim_start()));
+/// Turns the result of [`try_workflows`] into a refusal, or into the warnings of each class. Pauses
+/// are only warnings if the deployer has named them in `consent`, or `accepts` all.
+pub(super) fn judge(
+    trials: Vec<ClassTrial>,
+    consent: &Consent,
+    accepts: bool,
+) -> Result<Vec<Vec<String>>, Problem> {
+    let mut refused = Vec::new();
+    let mut warnings = vec![Vec::new(); trials.len()];
+    for (trial, warnings) in trials.into_iter().zip(&mut warnings) {
+        refused.extend(consent.overrule(trial.pauses, accepts, warnings));
+        warnings.extend(trial.gap);
     }
-    let warnings = |trial: ClassTrial| {
-        let details = trial.pauses.into_iter().map(|it| it.detail);
-        details.chain(trial.gap).collect()
-    };
-    Ok(trials.into_iter().map(warnings).collect())
+    consent.refusal(refused, advice).map_or(Ok(warnings), Err)
+}
+
+/// The last line of a hint, with the `flags` that name each method.
+fn advice(flags: Option<String>) -> String {
+    let named = flags.map_or_else(String::new, |flags| {
+        format!("{flags}, or for any workflow ")
+    });
+    format!(
+        "to let them pause until `oprc work retry` or `oprc work cancel --force`, add \
+         {named}--pause-workflows (pause_workflows=true)"
+    )
 }
 
 /// Adds the workflows of a class to `paths`. Returns whether these are all. Objects are spread by a
@@ -184,10 +197,43 @@ async fn send(
     }
 }
 
-/// A problem for each reason, beginning with the one that stops most workflows.
-fn describe(class: &str, paths: BTreeMap<u64, PathTrial>) -> Vec<Problem> {
-    let mut by_reason = BTreeMap::new();
+/// The reasons for which the workflows of each method would pause. A consent names the method.
+fn objections(
+    host: &DeployContext,
+    class: &str,
+    paths: BTreeMap<u64, PathTrial>,
+) -> Vec<Objection> {
+    let view = host.odgm.catalog().view();
+    let versions = view.class(class).into_iter().flat_map(Class::variants);
+    let workflows: Vec<_> = versions.flat_map(|it| &it.settings.workflows).collect();
+
+    let mut by_name: BTreeMap<String, Vec<PathTrial>> = BTreeMap::new();
     for path in paths.into_values() {
+        let Some(failure) = &path.failure else {
+            continue;
+        };
+        // The subject ends with the method. Both its object and the method can contain dots.
+        let subject = &failure.subject;
+        let mut endings = subject.match_indices('.').map(|(at, _)| &subject[at + 1..]);
+        let listed = endings.find(|ending| workflows.iter().any(|name| name.as_str() == *ending));
+        let method = listed.or(subject.rsplit('.').next()).unwrap_or_default();
+        let name = change_name(&[class, method], &["paused-workflows"]);
+        by_name.entry(name).or_default().push(path);
+    }
+    let of_method = |(name, paths): (String, Vec<PathTrial>)| {
+        let problems = describe(class, paths).into_iter();
+        problems.map(move |problem| Objection {
+            name: name.clone(),
+            problem,
+        })
+    };
+    by_name.into_iter().flat_map(of_method).collect()
+}
+
+/// A problem for each reason, beginning with the one that stops most workflows.
+fn describe(class: &str, paths: Vec<PathTrial>) -> Vec<Problem> {
+    let mut by_reason = BTreeMap::new();
+    for path in paths {
         let Some(example) = path.failure else {
             continue;
         };
@@ -260,7 +306,7 @@ mod tests {
             path(1_000, 200, 100, "common"),
             path(7, 7, 7, "common"),
         ];
-        let problems = describe("C", (0..).zip(paths).collect());
+        let problems = describe("C", paths.into());
         let details: Vec<_> = problems.iter().map(|it| it.detail.as_str()).collect();
         assert_eq!(
             details,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use futures::future::try_join_all;
 use oprc_odgm::{PrepareRows, TriedUpgrade};
 use oprc_types::catalog::{Class, GivenUpFields, Index};
+use oprc_types::consent::{FORCE_FLAG, accept_flags, failing_upgrade_name};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::limits::MIB;
@@ -162,7 +163,7 @@ async fn try_on(
         Err(problem) if problem.kind() == Code::Suspended => return Ok(Some(unknown)),
         Err(problem) if is_unfinished(&problem) => return Err(problem),
         Err(_) if skips_failures => return Ok(Some(unknown)),
-        Err(problem) => return Err(refusal(&class.name, object, &explain(problem))),
+        Err(problem) => return Err(refusal(turns, class, object, &explain(problem))),
     };
     // They can change before the upgrade, and nothing would tell this object's rows.
     if run.has_read_others {
@@ -200,11 +201,24 @@ pub(super) fn planned_snapshot(
 }
 
 /// The failure of a deployment whose hook has failed on an object.
-fn refusal(class: &ClassName, object: &ObjectId, failure: &Problem) -> Problem {
-    let detail = format!("in a dry run on {class}/{object}, {}", failure.detail);
-    let remedy = "nothing was changed: correct the upgrade hook, or replace or delete the object; \
-                  with --force, the calls of such objects and the queries of their class fail";
-    let hints = [failure.hint.as_str(), remedy];
+fn refusal(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    failure: &Problem,
+) -> Problem {
+    let detail = format!(
+        "in a dry run on {}/{object}, {}",
+        class.name, failure.detail
+    );
+    let name = failing_upgrade_name(class.name.as_str(), class.class.state_version());
+    let flags = accept_flags([name.as_str()], turns.locator.catalog().version());
+    let remedy = format!(
+        "nothing was changed: correct the upgrade hook, or replace or delete the object; to let \
+         the calls of such objects and the queries of their class fail, add {}",
+        flags.as_deref().unwrap_or(FORCE_FLAG)
+    );
+    let hints = [failure.hint.as_str(), remedy.as_str()];
     let hints: Vec<_> = hints.into_iter().filter(|hint| !hint.is_empty()).collect();
     Problem {
         backtrace: failure.backtrace.clone(),

@@ -157,6 +157,7 @@ pub(super) fn new_revision(
         doc: String::new(),
         state: None,
         force: false,
+        accepted: Vec::new(),
         lose_state: Vec::new(),
         canary: None,
         start: None,

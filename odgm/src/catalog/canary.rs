@@ -9,6 +9,7 @@ use oprc_types::catalog::{CANARY_PERCENT_MAX, Canary, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Deployed;
 
+use super::broken_callers::check_callers;
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::class_grid::keep_grid;
 use super::classes::{is_same, new_version, replace_current};
@@ -37,6 +38,7 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
             .collect(),
         ..deployment(class, replaced)
     };
+    let mut accepted = Vec::new();
     let class = match same_canary {
         Some(canary) if canary.percent == *share => {
             return Ok(unchanged(state)?.with(reply(canary.class.clone())));
@@ -49,7 +51,10 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
             let mut refusals = Vec::new();
             refusals
                 .extend(compatibility::check_state(stable, deploy, state.cluster_version()).err());
-            refusals.extend(compatibility::check_callers(stable, deploy).err());
+            match check_callers(stable, deploy, state.cluster_version()) {
+                Ok(names) => accepted = names,
+                Err(refusal) => refusals.push(refusal),
+            }
             if let Some(refusal) = Problem::combine(&refusals) {
                 return Err(refusal);
             }
@@ -74,7 +79,10 @@ pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
     };
     let with_canary = with_lifetime_start(state, Some(stable), with_canary, deploy.deployed_at_ms);
     changes.put(CatalogItem::Version(with_canary));
-    changes.deployed(reply(class))
+    changes.deployed(Deployed {
+        accepted,
+        ..reply(class)
+    })
 }
 
 /// Makes the canary the current version. A rollback can restore the previous one.

@@ -8,6 +8,7 @@ use oprc_types::id::ClassId;
 use oprc_types::version::{ClusterVersion, Feature};
 use oprc_types::wire::{Deployed, PruneVersions};
 
+use super::broken_callers::check_callers;
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::class_grid::{choose_grid, keep_grid};
 use super::lifetimes::with_lifetime_start;
@@ -53,12 +54,16 @@ pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) ->
         refusals.extend(check_new_unique(before, deploy, current.is_none()).err());
         lost_state.extend(compatibility::lost_state(before, deploy, rules).into_keys());
     }
+    let mut accepted = Vec::new();
     if let Some(class) = current {
-        refusals.extend(compatibility::check_callers(class, deploy).err());
+        match check_callers(class, deploy, state.cluster_version()) {
+            Ok(names) => accepted = names,
+            Err(refusal) => refusals.push(refusal),
+        }
     }
     match Problem::combine(&refusals) {
         Some(refusal) => Err(refusal),
-        None => deploy_version(state, deploy, lost_state, index),
+        None => deploy_version(state, deploy, lost_state, accepted, index),
     }
 }
 
@@ -90,11 +95,13 @@ fn check_new_unique(
     Ok(())
 }
 
-/// Deploys a new version of a class without further checks. A canary ends.
+/// Deploys a new version of a class without further checks. A canary ends. `lost_state` and
+/// `accepted` are for the reply.
 pub(super) fn deploy_version(
     state: &CatalogState,
     deploy: &DeployRecord,
     lost_state: Vec<String>,
+    accepted: Vec<String>,
     index: u64,
 ) -> CommandResult {
     let entry = state.classes.get(&deploy.class);
@@ -138,6 +145,7 @@ pub(super) fn deploy_version(
     let ended = replace_current(&mut changes, entry, class.clone());
     changes.deployed(Deployed {
         lost_state,
+        accepted,
         ..deployment(class, ended)
     })
 }

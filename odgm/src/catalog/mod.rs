@@ -10,6 +10,7 @@ mod apply_command;
 mod audit;
 pub(crate) mod audit_log;
 mod backup_times;
+mod broken_callers;
 mod caller_reach;
 mod canary;
 #[cfg(test)]

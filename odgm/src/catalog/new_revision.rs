@@ -31,6 +31,8 @@ pub struct NewRevision {
     pub state: Option<StateShape>,
     /// Deploy it even if that breaks callers of the previous version.
     pub force: bool,
+    /// See [`oprc_types::wire::Deploy::accepted`].
+    pub accepted: Vec<String>,
     /// See [`oprc_types::wire::ClassDeployment::lose_state`].
     pub lose_state: Vec<String>,
     /// Deploy it as a canary that serves this percentage of the objects.
@@ -52,6 +54,7 @@ impl NewRevision {
             state: self.state,
             deployed_at_ms,
             keep_methods: !self.force,
+            accepted: self.accepted,
             lose_state: self.lose_state,
             start: self.start,
         };

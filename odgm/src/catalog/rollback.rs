@@ -30,6 +30,7 @@ pub(super) fn roll_back(
         deployed_at_ms: rollback.at_ms,
         // A rollback may remove methods that were added since.
         keep_methods: false,
+        accepted: Vec::new(),
         lose_state: Vec::new(),
         start: None,
     };
@@ -37,7 +38,7 @@ pub(super) fn roll_back(
     compatibility::check_rollback(current, target)?;
     // Also another version than the current one can have its content.
     if !classes::is_same(current, &deploy) {
-        return classes::deploy_version(state, &deploy, Vec::new(), index);
+        return classes::deploy_version(state, &deploy, Vec::new(), Vec::new(), index);
     }
     match current.canary {
         Some(_) => canary::end(state, current, rollback.at_ms, index),

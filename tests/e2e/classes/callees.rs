@@ -5,6 +5,8 @@ use oprc_tests::{Class, Kind, Server, embedded};
 use oprc_types::error::Code;
 use serde_json::json;
 
+use super::accepted_changes::{accepting, offered_by};
+
 embedded!(misspelt_class_is_refused_and_unknown_one_is_named);
 
 fn calling(classes: &[&str]) -> Bytes {
@@ -41,6 +43,17 @@ async fn misspelt_class_is_refused_and_unknown_one_is_named(kind: Kind) {
     let warning =
         "the code calls the class Payment, which is not deployed, or which it may not use";
     assert_eq!(deployed.json()["warnings"], json!([warning]));
+
+    let two = || calling(&["Tickets", "Orders"]);
+    let refused = order.redeploy_carefully(two(), "").await;
+    let mut names = offered_by(&refused.problem(Code::InvalidComponent));
+    names.sort();
+    assert_eq!(names, ["Order:calls-Orders", "Order:calls-Tickets"]);
+    let (first, both) = (accepting(&names[..1]), accepting(&names));
+    let refused = order.redeploy_with(&first, two(), "").await;
+    let problem = refused.problem(Code::InvalidComponent);
+    assert_eq!(offered_by(&problem), names[1..]);
+    order.redeploy_with(&both, two(), "").await.expect(201);
 
     let forced = order.redeploy(calling(&["Tickets"]), "").await.expect(201);
     assert!(forced.json()["warnings"].to_string().contains("Tickets"));

@@ -47,7 +47,7 @@ pub(crate) fn assert_refused(reply: &Reply) {
         "{detail}"
     );
     assert!(
-        problem["hint"].as_str().unwrap().contains("--force"),
+        problem["hint"].as_str().unwrap().contains(":recompile"),
         "{problem}"
     );
 }
@@ -134,6 +134,10 @@ fn refusal_is_remembered_until_the_deployment_is_forced() {
             2,
             "a forced deployment compiles it again"
         );
+        let query = format!("accept={}:recompile", class.name);
+        let again = class.redeploy_with(&query, heavy_components::endless(0), "");
+        assert_refused(&again.await);
+        assert_eq!(refused(&server).await, 3, "so does a named consent");
     });
 }
 

@@ -197,14 +197,14 @@ async fn breaking_changes_are_rejected(server: Server) {
         .problem(Code::Conflict);
     let detail = problem["detail"].as_str().unwrap();
     for part in [
-        "increment(by: uint64): uint64 is removed",
-        "value(): uint64 is removed",
+        "increment(by: int64): int64 is removed",
+        "value(): int64 is removed",
         "version 1",
     ] {
         assert!(detail.contains(part), "{part} in {detail}");
     }
     assert!(
-        problem["hint"].as_str().unwrap().contains("force"),
+        problem["hint"].as_str().unwrap().contains(".value:removed"),
         "{problem}"
     );
     let problem = class
@@ -276,8 +276,8 @@ async fn cli_commands(server: Server) {
     let complaint = server.cli(&["deploy", &wasm]).await.fails(1);
     for part in [
         "conflict",
-        "increment(by: uint64): uint64 is removed",
-        "--force",
+        "increment(by: int64): int64 is removed",
+        ".increment:removed --accept ",
     ] {
         assert!(complaint.contains(part), "{part} in {complaint}");
     }
@@ -307,7 +307,7 @@ async fn cli_commands(server: Server) {
     );
     let output = server.cli(&["class", "rollback", name]).await.ok();
     assert!(
-        output.contains("version 3") && output.contains("increment(by: uint64): uint64"),
+        output.contains("version 3") && output.contains("increment(by: int64): int64"),
         "{output}"
     );
     let back = server

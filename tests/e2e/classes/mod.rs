@@ -1,5 +1,6 @@
 //! Deployments, and the life of a class afterwards.
 
+pub(crate) mod accepted_changes;
 mod callees;
 mod canary_lifecycle;
 mod canary_routing;

@@ -10,6 +10,7 @@ use oprc_types::error::Code;
 use serde_json::{Value, json};
 
 use super::projects::{Components, Language, in_each_language};
+use crate::classes::accepted_changes::{accepting, offered_by};
 use crate::objects::queries::{built, find, index};
 
 const READONLY: &str = "readonly = [\"summary\"]";
@@ -60,11 +61,11 @@ async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
         .await
         .problem(Code::Conflict);
 
-    failing_hook_is_refused(&class, components).await;
+    let consent = failing_hook_is_refused(&class, components).await;
     let upgrade = |query| class.redeploy_with(query, components.order_2.clone(), &manifest);
     let refusal = upgrade("force=true&reversible=true").await;
     let refusal = refusal.problem(Code::Conflict)["detail"].to_string();
-    let warning = upgrade("force=true").await.ok().json()["warnings"].to_string();
+    let warning = upgrade(&consent).await.ok().json()["warnings"].to_string();
     for text in [refusal, warning] {
         assert!(text.contains("cannot be rolled back"), "{text}");
     }
@@ -166,8 +167,9 @@ async fn unique_index_holds_through_an_upgrade(server: &Server, components: &Com
     second.put(&upgraded(901, 1)).send().await.expect(201);
 }
 
-/// The trial of the hook changes no object, and only `force` deploys in spite of its failure.
-async fn failing_hook_is_refused(class: &Class, components: &Components) {
+/// The trial of the hook changes no object, and refuses the deployment. Returns the query that
+/// accepts its failure.
+async fn failing_hook_is_refused(class: &Class, components: &Components) -> String {
     let (manifest, idle) = (manifest(), class.object("idle"));
     let before = idle.fields().await;
     let tried = class.redeploy_carefully(components.order_2.clone(), &manifest);
@@ -178,6 +180,9 @@ async fn failing_hook_is_refused(class: &Class, components: &Components) {
         "{detail}"
     );
     assert_eq!((idle.fields().await, idle.version().await), (before, 1));
+    let names = offered_by(&refused);
+    assert_eq!(names, [format!("{}:failing-upgrade-2", class.name)]);
+    accepting(&names)
 }
 
 /// The object has more entries than a turn may write.

@@ -13,6 +13,7 @@ use oprc_tests::{
 use serde_json::json;
 
 use super::projects::Language;
+use crate::classes::accepted_changes::offered;
 use crate::objects::queries::{find, index};
 
 const CLASSES: [&str; 4] = ["North", "East", "South", "West"];
@@ -249,14 +250,15 @@ fn refusal_names_all_classes_and_each_consent_covers_its_own_reasons() {
             .await
             .fails(1);
         assert!(
-            refusal.contains("total is removed") && !refusal.contains("--force"),
+            refusal.contains("total is removed") && !refusal.contains("--accept"),
             "{refusal}"
         );
         let losing =
             "deploy --lose-state Order.count --lose-state Order.notes/* --lose-state Order.total";
-        assert!(cli(losing).await.fails(1).contains("--force"));
+        let names = offered(&cli(losing).await.fails(1));
 
-        let deployed = cli(&format!("{losing} --force")).await.ok();
+        let flags = names.join(" --accept ");
+        let deployed = cli(&format!("{losing} --accept {flags}")).await.ok();
         for part in [
             "deployed Counter version 2",
             "deployed Order version 2",

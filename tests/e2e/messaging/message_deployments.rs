@@ -6,9 +6,11 @@ use oprc_types::error::Code;
 use serde_json::json;
 
 use super::messages::deploy;
+use crate::classes::accepted_changes::offered;
 
 embedded!(
     rollback_is_refused_while_a_timer_needs_the_newer_version,
+    rollback_accepts_the_failing_messages_of_one_method_by_name,
     forced_deployment_and_promotion_need_a_consent_to_fail_messages,
     deployment_keeps_the_method_that_a_reply_or_a_trigger_needs
 );
@@ -72,6 +74,29 @@ async fn rollback_is_refused_while_a_timer_needs_the_newer_version(server: Serve
             .expect(200);
     }
     class.roll_back(None).await.expect(201);
+}
+
+async fn rollback_accepts_the_failing_messages_of_one_method_by_name(server: Server) {
+    let mailer = deploy(&server, "").await;
+    let class = Class::deploy(&server, "Meter", first_meter(), "").await;
+    class.redeploy(guests::counter(), "").await.expect(201);
+    let sender = mailer.object("a");
+    for (method, payload) in [("increment", "[1]"), ("value", "[]")] {
+        let timer = json!([class.name, "acme", method, payload, HOUR_MS, method]);
+        sender.invoke("post", timer).await.expect(204);
+    }
+
+    let mut command = vec!["class", "rollback", &class.name];
+    let names = ["increment", "value"].map(|it| format!("{}.{it}:failing-messages", class.name));
+    for (index, name) in names.iter().enumerate() {
+        let refusal = server.cli(&command).await.fails(1);
+        assert_eq!(offered(&refusal), names[index..]);
+        command.extend(["--accept", name]);
+    }
+    let accepted = server.cli(&command).await;
+    let warnings = accepted.err.matches("would be rejected").count();
+    assert_eq!(warnings, 2, "{}", accepted.err);
+    accepted.ok();
 }
 
 async fn forced_deployment_and_promotion_need_a_consent_to_fail_messages(server: Server) {

@@ -8,6 +8,7 @@ use oprc_types::wire::PathTrial;
 use serde_json::json;
 
 use super::job_listings::workflow_at;
+use crate::classes::accepted_changes::offered;
 
 #[test]
 fn deployment_rollback_and_promotion_need_a_consent_to_pause_workflows() {
@@ -42,10 +43,13 @@ fn deployment_rollback_and_promotion_need_a_consent_to_pause_workflows() {
         let accepted = class.redeploy_with(query, guests::saga_v2(), "").await.ok();
         let warning = accepted.json()["warnings"][0].to_string();
         assert!(warning.contains("would pause"), "{warning}");
-        let promote = ["class", "promote", &class.name, "--pause-workflows"];
-        let refusal = server.cli(&promote[..3]).await.err;
+        let promote = ["class", "promote", &class.name];
+        let refusal = server.cli(&promote).await.err;
         assert!(refusal.contains("/old.changed"), "{refusal}");
-        server.cli(&promote).await.ok();
+        let name = format!("{}.changed:paused-workflows", class.name);
+        assert_eq!(offered(&refusal), [name.as_str()]);
+        let accepting = [&promote[..], &["--accept", &name]].concat();
+        server.cli(&accepting).await.ok();
 
         // One that is paused already is no reason against a deployment.
         saga::call(&old, "notify", json!(["go", ""])).await;

@@ -59,6 +59,9 @@ pub(crate) struct RollbackArgs {
     /// Let the earlier code drop the newer members of this field's records; can be repeated
     #[arg(long, value_name = "CLASS.FIELD")]
     pub(crate) lose_state: Vec<String>,
+    /// Roll back in spite of this change, whose name a refusal has printed; can be repeated
+    #[arg(long, value_name = "CHANGE")]
+    pub(crate) accept: Vec<String>,
     /// Roll back even if waiting workflows would pause in the earlier code
     #[arg(long)]
     pub(crate) pause_workflows: bool,
@@ -72,6 +75,9 @@ pub(crate) struct RollbackArgs {
 pub(crate) struct PromoteArgs {
     #[command(flatten)]
     pub(crate) of: ClassOrProject,
+    /// Promote in spite of this change, whose name a refusal has printed; can be repeated
+    #[arg(long, value_name = "CHANGE")]
+    pub(crate) accept: Vec<String>,
     /// Promote even if waiting workflows would pause in the code of the canary
     #[arg(long)]
     pub(crate) pause_workflows: bool,
@@ -150,9 +156,12 @@ async fn change(client: &Client, action: &str, body: &Value) -> Result<Vec<Deplo
     Ok(result.classes)
 }
 
-/// Adds `fail_messages` to a request only if it is set, because the gateways of earlier releases
-/// reject that member.
-fn with_consent(mut body: serde_json::Value, fail_messages: bool) -> serde_json::Value {
+/// Adds `accept` and `fail_messages` to a request only if they are set, because the gateways of
+/// earlier releases reject these members.
+fn with_consent(mut body: Value, accept: Vec<String>, fail_messages: bool) -> Value {
+    if !accept.is_empty() {
+        body["accept"] = accept.into();
+    }
     if fail_messages {
         body["fail_messages"] = true.into();
     }
@@ -163,11 +172,13 @@ fn with_consent(mut body: serde_json::Value, fail_messages: bool) -> serde_json:
 pub(super) async fn promote(client: &Client, args: PromoteArgs) -> Result<()> {
     let PromoteArgs {
         of,
+        accept,
         pause_workflows,
         fail_messages,
     } = args;
     let body = json!({ "classes": of.classes()?, "pause_workflows": pause_workflows });
-    let results = change(client, "promote", &with_consent(body, fail_messages)).await?;
+    let body = with_consent(body, accept, fail_messages);
+    let results = change(client, "promote", &body).await?;
     print_results(
         client,
         &results,
@@ -183,6 +194,7 @@ pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()>
         of,
         to,
         lose_state,
+        accept,
         pause_workflows,
         fail_messages,
     } = args;
@@ -192,7 +204,8 @@ pub(super) async fn roll_back(client: &Client, args: RollbackArgs) -> Result<()>
     if !lose_state.is_empty() {
         body["lose_state"] = json!(lose_state);
     }
-    let results = change(client, "rollback", &with_consent(body, fail_messages)).await?;
+    let body = with_consent(body, accept, fail_messages);
+    let results = change(client, "rollback", &body).await?;
 
     let target = to.map_or("the previous version".into(), |to| format!("version {to}"));
     print_results(client, &results, |deployed| {

@@ -48,6 +48,7 @@ const UPLOAD_TIMEOUT: Duration = DEPLOY_TIMEOUT.saturating_add(Duration::from_mi
     oprc deploy counter.wasm --class Counter\n  oprc deploy oci://ghcr.io/acme/counter:1.2\n  \
     oprc deploy --manifest counter/oprc.toml\n  \
     oprc deploy --dry-run                      # shows what would change\n  \
+    oprc deploy --accept Counter.reset:removed # although this breaks callers\n  \
     oprc deploy --canary 10                    # for 10% of the objects"
 )]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -73,10 +74,15 @@ pub(crate) struct DeployArgs {
     /// are older than their sources.
     #[arg(long)]
     pub(crate) no_build: bool,
-    /// Deploy even if this breaks callers of the running version
+    /// Deploy in spite of this change, whose name a refusal has printed; can be repeated
     ///
-    /// A method that is no longer atomic counts as such a change. The flag also makes the server
-    /// compile a component again that it has refused before.
+    /// Any other change is still refused. A name that matches no change causes a warning.
+    #[arg(long, value_name = "CHANGE")]
+    pub(crate) accept: Vec<String>,
+    /// Accept all changes that break callers of the running version; prefer --accept
+    ///
+    /// The flag also accepts misspelt classes, rejected triggers and a failing upgrade hook, and
+    /// makes the server compile a component again that it has refused before.
     #[arg(long)]
     pub(crate) force: bool,
     /// Deploy even if the stored values of this field are lost or misread; can be repeated
@@ -298,6 +304,7 @@ async fn upload(
     let response = client
         .post(&["deployments"])
         .query("class", (classes.len() == 1).then_some(&first.class))
+        .query("accept", &args.accept)
         .switch("force", args.force)
         .query("lose_state", &args.lose_state)
         .switch("pause_workflows", args.pause_workflows)

@@ -1,8 +1,8 @@
-//! Compares two versions of a method: does the new one break a caller of the old one?
+//! Decides whether the reader of a type understands all values of its writer.
 //!
 //! Callers write arguments by the old schema, and the method reads them by the new one. For results
 //! and errors it is the other way round, and callers ignore members that they do not know. Where
-//! the comparison cannot tell, as for two different patterns, it reports a change.
+//! the comparison cannot tell, as for two different patterns, the types do not fit.
 
 use std::collections::HashMap;
 use std::ptr;
@@ -10,228 +10,176 @@ use std::ptr;
 use serde_json::{Number, Value};
 
 use super::keywords::{Definitions, JsonType, Schema};
-use super::method::MethodSchema;
-use crate::loose_names;
 
 /// The nesting of types that is compared. It limits the stack.
-const DEPTH_MAX: usize = 100;
-/// The pairs of branches that one comparison looks at. The catalog compares while it applies an
-/// entry.
+pub(super) const DEPTH_MAX: usize = 100;
+/// The pairs of branches that one comparison looks at. The catalog's leader decides no other
+/// command while it compares.
 const STEPS_MAX: usize = 200_000;
 
-/// The error describes a change that breaks callers.
-type Verdict = Result<(), String>;
+/// The identities of a written and a read type.
+pub(super) type Pair = (*const Schema, *const Schema);
 
-impl MethodSchema {
-    /// Describes each change by which `next` breaks callers of this method.
-    pub fn breaking_changes(&self, next: &Self) -> Vec<String> {
-        if self == next {
-            return Vec::new();
-        }
-        if self.untyped != next.untyped {
-            let change = "the code moves to or from a worker, whose types are unknown";
-            return vec![change.to_owned()];
-        }
-        let mut changes = self.changed_params(next);
+/// The way from an array or object to one of its parts.
+#[derive(Clone, Copy)]
+pub(super) enum Step<'a> {
+    Member(&'a str),
+    Item(usize),
+    /// The items after those that are listed.
+    OtherItems,
+    /// The keys of a map.
+    Keys,
+    /// The values of a map.
+    Values,
+}
 
-        let mut answers = Comparison::new(&next.definitions, &self.definitions, false);
-        match (&self.result, &next.result) {
-            (Some(old), Some(new)) => changes.extend(answers.types(new, old, "result").err()),
-            (Some(_), None) => changes.push("the result is removed".to_owned()),
-            (None, _) => {}
-        }
-        if let (Some(old), Some(new)) = (&self.error, &next.error) {
-            changes.extend(answers.types(new, old, "error").err());
-        }
-        changes
-    }
-
-    /// Callers pass arguments by name or by position, so both must stay.
-    fn changed_params(&self, next: &Self) -> Vec<String> {
-        let mut arguments = Comparison::new(&self.definitions, &next.definitions, true);
-        let mut changes = Vec::new();
-        for (index, old) in self.params.iter().enumerate() {
-            let name = &old.name;
-            changes.extend(match next.params.get(index) {
-                None => Some(format!("{name} is removed")),
-                Some(new) if loose_names::compare(name, &new.name).is_ne() => {
-                    Some(format!("{name} is replaced by {}", new.name))
-                }
-                Some(new) if new.required && !old.required => {
-                    Some(format!("{name} is now required"))
-                }
-                Some(new) => arguments.types(&old.schema, &new.schema, name).err(),
-            });
-        }
-
-        let added = next.params.iter().skip(self.params.len());
-        let required = added.filter(|param| param.required);
-        changes.extend(required.map(|param| format!("{} is now required", param.name)));
-        changes
-    }
+/// One condition for the fit of two arrays or two objects. Only `Types` can be met.
+pub(super) enum Part<'a> {
+    /// The written type of a part must fit the read type.
+    Types(Step<'a>, &'a Schema, &'a Schema),
+    /// The reader requires a member that the writer can omit.
+    MissingMember(&'a str),
+    /// The method rejects a member that callers can write.
+    RejectedMember(&'a str),
+    /// Only the reader restricts the keys of a map.
+    RestrictedKeys,
+    /// The method rejects the undeclared members that callers can write.
+    RejectedOthers,
 }
 
 /// Checks that a reader understands all values of a writer.
-struct Comparison<'a> {
-    of_writer: &'a Definitions,
-    of_reader: &'a Definitions,
-    is_argument: bool,
+pub(super) struct Comparison<'a> {
+    pub(super) of_writer: &'a Definitions,
+    pub(super) of_reader: &'a Definitions,
+    pub(super) is_argument: bool,
+    /// Types were found not to fit only because the comparison has reached a limit.
+    pub(super) has_given_up: bool,
     /// The pairs that are being compared, or were found to fit, with the order in which they came.
     /// A recursive type meets its pair again.
-    fitting: HashMap<(*const Schema, *const Schema), usize>,
+    fitting: HashMap<Pair, usize>,
     depth: usize,
     steps: usize,
 }
 
 impl<'a> Comparison<'a> {
-    fn new(of_writer: &'a Definitions, of_reader: &'a Definitions, is_argument: bool) -> Self {
+    pub(super) fn new(
+        of_writer: &'a Definitions,
+        of_reader: &'a Definitions,
+        is_argument: bool,
+    ) -> Self {
         Self {
             of_writer,
             of_reader,
             is_argument,
+            has_given_up: false,
             fitting: HashMap::new(),
             depth: 0,
             steps: 0,
         }
     }
 
-    fn types(&mut self, written: &'a Schema, read: &'a Schema, path: &str) -> Verdict {
+    /// Whether each branch of `written` fits a branch of `read`.
+    pub(super) fn fits(&mut self, written: &'a Schema, read: &'a Schema) -> bool {
         let pair = (ptr::from_ref(written), ptr::from_ref(read));
         if self.fitting.contains_key(&pair) {
-            return Ok(());
+            return true;
         }
         let order = self.fitting.len();
         if written.reference.is_some() || read.reference.is_some() {
             self.fitting.insert(pair, order);
         }
 
+        let readers = read.branches(self.of_reader);
+        let mut writers = written.branches(self.of_writer).into_iter();
         self.depth += 1;
-        let verdict = self.branches(written, read, path);
+        let fits = readers.iter().any(|reader| reader.is_any())
+            || writers.all(|writer| self.branch_fits(writer, &readers));
         self.depth -= 1;
 
-        if verdict.is_err() && self.fitting.len() > order {
+        if !fits && self.fitting.len() > order {
             // later pairs may have relied on this one
             self.fitting.retain(|_, other| *other < order);
         }
-        verdict
+        fits
     }
 
-    /// Each branch of the writer needs one of the reader.
-    fn branches(&mut self, written: &'a Schema, read: &'a Schema, path: &str) -> Verdict {
-        let readers = read.branches(self.of_reader);
-        if readers.iter().any(|reader| reader.is_any()) {
-            return Ok(());
+    /// Whether the branch `writer` fits one of the branches `readers`.
+    pub(super) fn branch_fits(&mut self, writer: &'a Schema, readers: &[&'a Schema]) -> bool {
+        if self.depth > DEPTH_MAX || self.steps > STEPS_MAX {
+            self.has_given_up = true;
+            return false;
+        }
+        if let Some(constants) = finite_values(writer) {
+            return constants.iter().all(|value| is_read(readers, value));
         }
 
-        for writer in written.branches(self.of_writer) {
-            if self.depth > DEPTH_MAX || self.steps > STEPS_MAX {
-                return Err(format!("{path} is too complex to compare"));
-            }
-            if let Some(constants) = finite_values(writer) {
-                self.constants(constants, &readers, path)?;
-                continue;
-            }
-
-            self.steps += readers.len();
-            let mut verdict = None;
-            for reader in readers.iter().filter(|reader| covers(reader, writer)) {
-                let attempt = self.parts(writer, reader, path);
-                if attempt.is_ok() {
-                    verdict = Some(attempt);
-                    break;
-                }
-                verdict.get_or_insert(attempt);
-            }
-            verdict.unwrap_or_else(|| Err(self.changed(written, read, path)))?;
-        }
-        Ok(())
+        self.steps += readers.len();
+        let mut candidates = readers.iter().filter(|reader| covers(reader, writer));
+        candidates.any(|reader| {
+            let mut parts = self.parts(writer, reader).into_iter();
+            parts.all(|part| match part {
+                Part::Types(_, written, read) => self.fits(written, read),
+                _ => false,
+            })
+        })
     }
 
-    fn constants(&self, constants: &[Value], readers: &[&Schema], path: &str) -> Verdict {
-        let is_read = |value: &Value| readers.iter().any(|reader| allows(reader, value));
-        match constants.iter().find(|value| !is_read(value)) {
-            None => Ok(()),
-            Some(value) if self.is_argument => Err(format!("{path} can no longer be {value}")),
-            Some(value) => Err(format!("{path} can now be {value}")),
-        }
-    }
-
-    fn parts(&mut self, writer: &'a Schema, reader: &'a Schema, path: &str) -> Verdict {
+    /// The conditions for the fit of two branches of the same JSON type.
+    pub(super) fn parts(&self, writer: &'a Schema, reader: &'a Schema) -> Vec<Part<'a>> {
         match writer.ty {
-            Some(JsonType::Array) => self.items(writer, reader, path),
-            Some(JsonType::Object) => self.members(writer, reader, path),
-            _ => Ok(()),
+            Some(JsonType::Array) => items(writer, reader),
+            Some(JsonType::Object) => self.members(writer, reader),
+            _ => Vec::new(),
         }
     }
 
-    fn items(&mut self, writer: &'a Schema, reader: &'a Schema, path: &str) -> Verdict {
-        let listed = writer.prefix_items.len().max(reader.prefix_items.len());
-        // the index after the listed items stands for all others
-        for index in (0..=listed).take(writer.max_items.unwrap_or(usize::MAX)) {
-            let path = if index < listed {
-                format!("{path}[{index}]")
-            } else {
-                format!("{path}[]")
-            };
-            self.types(writer.item(index), reader.item(index), &path)?;
-        }
-        Ok(())
-    }
-
-    fn members(&mut self, writer: &'a Schema, reader: &'a Schema, path: &str) -> Verdict {
-        if let Some(name) = reader.required.iter().find(|name| !writer.requires(name)) {
-            let change = match writer.member(name) {
-                _ if self.is_argument => "is now required",
-                Some(_) => "can now be absent",
-                None => "is removed",
-            };
-            return Err(format!("{path}.{name} {change}"));
-        }
+    fn members(&self, writer: &'a Schema, reader: &'a Schema) -> Vec<Part<'a>> {
+        let missing = reader.required.iter().filter(|name| !writer.requires(name));
+        let mut parts: Vec<_> = missing.map(|name| Part::MissingMember(name)).collect();
 
         let only_read = reader
             .properties
             .keys()
             .filter(|name| !writer.properties.contains_key(*name));
         for name in writer.properties.keys().chain(only_read) {
-            match (writer.member(name), reader.member(name)) {
-                (Some(written), Some(read)) => {
-                    self.types(written, read, &format!("{path}.{name}"))?;
-                }
-                (Some(_), None) if self.is_argument => {
-                    return Err(format!("{path}.{name} is removed"));
-                }
-                _ => {}
-            }
+            parts.extend(match (writer.member(name), reader.member(name)) {
+                (Some(written), Some(read)) => Some(Part::Types(Step::Member(name), written, read)),
+                (Some(_), None) if self.is_argument => Some(Part::RejectedMember(name)),
+                _ => None,
+            });
         }
 
-        match (&writer.property_names, &reader.property_names) {
-            (Some(written), Some(read)) => {
-                self.types(written, read, &format!("a key of {path}"))?;
-            }
-            (None, Some(_)) => return Err(format!("the keys of {path} change their type")),
-            (_, None) => {}
-        }
-        match (writer.other_members(), reader.other_members()) {
-            (Some(written), Some(read)) => self.types(written, read, &format!("{path}[key]")),
-            (Some(_), None) if self.is_argument => Err(self.changed(writer, reader, path)),
-            _ => Ok(()),
-        }
-    }
-
-    fn changed(&self, written: &Schema, read: &Schema, path: &str) -> String {
-        let mut texts = [written, read].map(ToString::to_string);
-        if !self.is_argument {
-            texts.reverse();
-        }
-        match texts {
-            [old, new] if old == new => format!("{path}: the values of {old} change"),
-            [old, new] => format!("{path}: {old} becomes {new}"),
-        }
+        parts.extend(match (&writer.property_names, &reader.property_names) {
+            (Some(written), Some(read)) => Some(Part::Types(Step::Keys, written, read)),
+            (None, Some(_)) => Some(Part::RestrictedKeys),
+            (_, None) => None,
+        });
+        parts.extend(match (writer.other_members(), reader.other_members()) {
+            (Some(written), Some(read)) => Some(Part::Types(Step::Values, written, read)),
+            (Some(_), None) if self.is_argument => Some(Part::RejectedOthers),
+            _ => None,
+        });
+        parts
     }
 }
 
+fn items<'a>(writer: &'a Schema, reader: &'a Schema) -> Vec<Part<'a>> {
+    let listed = writer.prefix_items.len().max(reader.prefix_items.len());
+    // the index after the listed items stands for all others
+    let indexes = (0..=listed).take(writer.max_items.unwrap_or(usize::MAX));
+    let part = |index| {
+        let step = if index < listed {
+            Step::Item(index)
+        } else {
+            Step::OtherItems
+        };
+        Part::Types(step, writer.item(index), reader.item(index))
+    };
+    indexes.map(part).collect()
+}
+
 /// All values of a branch, if they can be listed.
-fn finite_values(schema: &Schema) -> Option<&[Value]> {
+pub(super) fn finite_values(schema: &Schema) -> Option<&[Value]> {
     static NULL: [Value; 1] = [Value::Null];
     static BOOLEANS: [Value; 2] = [Value::Bool(true), Value::Bool(false)];
     match (schema.constants(), schema.ty) {
@@ -240,6 +188,11 @@ fn finite_values(schema: &Schema) -> Option<&[Value]> {
         ([], _) => None,
         (constants, _) => Some(constants),
     }
+}
+
+/// Whether one of the branches `readers` allows a constant.
+pub(super) fn is_read(readers: &[&Schema], constant: &Value) -> bool {
+    readers.iter().any(|reader| allows(reader, constant))
 }
 
 fn allows(reader: &Schema, constant: &Value) -> bool {
@@ -267,7 +220,7 @@ fn allows(reader: &Schema, constant: &Value) -> bool {
 }
 
 /// Whether `reader` can be the branch for the values of `writer`, without comparing their parts.
-fn covers(reader: &Schema, writer: &Schema) -> bool {
+pub(super) fn covers(reader: &Schema, writer: &Schema) -> bool {
     let is_widened = writer.ty == Some(JsonType::Integer) && reader.ty == Some(JsonType::Number);
     if !reader.constants().is_empty() || (reader.ty != writer.ty && !is_widened) {
         return false;

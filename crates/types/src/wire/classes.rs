@@ -66,6 +66,10 @@ pub struct Deploy {
     /// gives the classes the rights of the key.
     #[prost(bool, tag = "13")]
     pub unconfine: bool,
+    /// The [names of the changes](crate::consent) that do not refuse the deployment
+    /// (`Feature::AcceptedChanges`).
+    #[prost(string, repeated, tag = "14")]
+    pub accepted: Vec<String>,
 }
 
 impl Deploy {
@@ -139,6 +143,9 @@ pub struct Promotion {
     /// As [`Deploy::fail_messages`] (`Feature::MessageTrial`).
     #[prost(bool, tag = "12")]
     pub fail_messages: bool,
+    /// As [`Deploy::accepted`] (`Feature::AcceptedChanges`).
+    #[prost(string, repeated, tag = "14")]
+    pub accepted: Vec<String>,
 }
 
 /// Deploys earlier versions of classes again, all at once.
@@ -164,6 +171,9 @@ pub struct Rollback {
     /// `Feature::StoredValueChecks`.
     #[prost(string, repeated, tag = "10")]
     pub lose_state: Vec<String>,
+    /// As [`Deploy::accepted`] (`Feature::AcceptedChanges`).
+    #[prost(string, repeated, tag = "14")]
+    pub accepted: Vec<String>,
 }
 
 /// A class or canary was deployed.
@@ -190,6 +200,10 @@ pub struct Deployed {
     /// What will not work as expected with this version, as texts for people.
     #[prost(string, repeated, tag = "7")]
     pub warnings: Vec<String>,
+    /// The names in [`Deploy::accepted`] whose changes break callers of the previous version
+    /// (`Feature::AcceptedChanges`).
+    #[prost(string, repeated, tag = "8")]
+    pub accepted: Vec<String>,
 }
 
 /// The classes that one entry of the catalog has deployed.

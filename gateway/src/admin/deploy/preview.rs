@@ -24,7 +24,7 @@ type Settings = BTreeMap<String, String>;
 /// What a deployment would change in its classes, and why it would be refused.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct ProjectPlan {
-    /// Without the classes that neither `force` nor `lose_state` would make acceptable.
+    /// Without the classes that no consent would make acceptable.
     pub classes: Vec<DeploymentPreview>,
     /// The error that the deployment would get, with the reasons of all classes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -193,7 +193,16 @@ fn access_settings(settings: &ClassSettings) -> Vec<(&'static str, Option<String
     let access = settings.access.clone().unwrap_or_default();
     let reach = access.reach.as_ref();
     let options = &settings.public_options;
+    let exports = settings.exports.clone().unwrap_or_default();
+    let functions = settings.functions.as_ref();
     vec![
+        ("interface", exports.interface),
+        (
+            "http_handler",
+            exports.http_handler.map(|it| it.to_string()),
+        ),
+        ("functions", functions.and_then(|it| allowed(&it.names))),
+        ("private", list(&settings.of_manifest().private_methods)),
         ("allow.classes", patterns(access.classes)),
         ("allow.callers", patterns(access.callers)),
         ("allow.atomic_callers", patterns(access.atomic_callers)),

@@ -17,7 +17,7 @@ use super::query::DeployOptions;
 use super::request::DeployForm;
 use super::result::ProjectResult;
 use super::status::DeploymentDocument;
-use super::submit::{self, Outcome, redeploy};
+use super::submit::{self, Outcome, check_consent, redeploy};
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result, problem_document};
@@ -97,6 +97,9 @@ pub(crate) struct RollbackRequest {
     /// Switch even if that code would reject waiting timers or messages.
     #[serde(default)]
     fail_messages: bool,
+    /// The changes that do not refuse the switch, by their names in the hint of the refusal.
+    #[serde(default)]
+    accept: Vec<String>,
 }
 
 /// What to promote.
@@ -111,6 +114,9 @@ pub(crate) struct PromotionRequest {
     /// Switch even if that code would reject waiting timers or messages.
     #[serde(default)]
     fail_messages: bool,
+    /// The changes that do not refuse the switch, by their names in the hint of the refusal.
+    #[serde(default)]
+    accept: Vec<String>,
 }
 
 /// Undo the last deployment of a project, or deploy an earlier version of a class again
@@ -129,6 +135,7 @@ pub(crate) async fn roll_back(
         lose_state,
         pause_workflows,
         fail_messages,
+        accept,
     }): Json<RollbackRequest>,
 ) -> Result<Response> {
     let result = async {
@@ -139,7 +146,9 @@ pub(crate) async fn roll_back(
             pause_workflows,
             fail_messages,
             lose_state,
+            accepted: accept,
         };
+        check_consent(&context, &op.accepted).await?;
         if !op.lose_state.is_empty() {
             let version = context.load_catalog().await?.version();
             version.require(Feature::StoredValueChecks, "a rollback with lose_state")?;
@@ -169,6 +178,7 @@ pub(crate) async fn promote(
         classes,
         pause_workflows,
         fail_messages,
+        accept,
     }): Json<PromotionRequest>,
 ) -> Result<Response> {
     let result = async {
@@ -177,7 +187,9 @@ pub(crate) async fn promote(
             scopes: context.caller.deployment_scopes(),
             pause_workflows,
             fail_messages,
+            accepted: accept,
         };
+        check_consent(&context, &op.accepted).await?;
         redeploy(&context, op).await.map(respond)
     };
     result

@@ -17,7 +17,10 @@ use crate::error::{ApiError, Result};
     reason = "independent options of a query"
 )]
 pub(crate) struct DeployOptions {
-    /// Allow changes that break existing callers, such as a method that is no longer atomic.
+    /// A change to deploy although it would be refused, by its name in the hint of the refusal,
+    /// such as `Counter.reset:removed`; can be repeated.
+    pub(super) accept: Vec<String>,
+    /// Allow all changes that break existing callers. Prefer `accept`, which allows only one.
     pub(super) force: bool,
     /// A field whose stored values may be lost or misread, as `CLASS.FIELD`; can be repeated.
     lose_state: Vec<String>,

@@ -12,6 +12,7 @@ use axum::response::Response;
 use oprc_mesh::cluster_client::{Attempts, Candidates, Idempotency, Target, no_host};
 use oprc_types::access::Action;
 use oprc_types::catalog::Class;
+use oprc_types::consent::check_accepted;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
@@ -64,6 +65,7 @@ pub(super) async fn deploy(
     request: Request,
 ) -> Result<Outcome> {
     options.check()?;
+    check_consent(context, &options.accept).await?;
     let respond_async = prefers_async(request.headers());
     let upload = with_time(context, context.state.config.upload_ms);
     let body = read_body(context, class, request);
@@ -87,6 +89,7 @@ pub(super) async fn deploy(
         fail_messages: options.fail_messages,
         reversible: options.reversible,
         unconfine: options.unconfine,
+        accepted: options.accept.clone(),
     };
     options.add_consents(&mut deploy.classes)?;
     let _permit = context.state.limits.admin_requests.take(1)?;
@@ -128,6 +131,14 @@ pub(super) async fn deploy(
     }
 }
 
+/// Checks the names in the option `accept`. A host of an older release would ignore them.
+pub(super) async fn check_consent(context: &Context, accepted: &[String]) -> Result<()> {
+    if !accepted.is_empty() {
+        check_accepted(accepted, context.load_catalog().await?.version())?;
+    }
+    Ok(())
+}
+
 /// Limits a class to what its deployer may reach. Without a manifest, it keeps its settings.
 fn authorize(
     context: &Context,
@@ -146,6 +157,7 @@ fn authorize(
 
     // Here, because a host of an older release would ignore what it does not know.
     let active = context.state.catalog().version();
+    settings.check_version(active)?;
     for index in &settings.indexes {
         index.check_version(active)?;
     }

@@ -296,6 +296,9 @@ pub(crate) struct DeployRecord {
     /// The documentation of the class.
     #[prost(string, tag = "80")]
     pub(crate) doc: String,
+    /// See [`oprc_types::wire::Deploy::accepted`] (`Feature::AcceptedChanges`).
+    #[prost(string, repeated, tag = "81")]
+    pub(crate) accepted: Vec<String>,
 }
 
 /// Deploys a component for a percentage of a class's objects.

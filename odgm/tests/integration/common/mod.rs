@@ -39,6 +39,7 @@ pub(crate) fn revision(name: &str, component: &str) -> NewRevision {
         doc: String::new(),
         state: None,
         force: false,
+        accepted: Vec::new(),
         lose_state: Vec::new(),
         canary: None,
         start: None,

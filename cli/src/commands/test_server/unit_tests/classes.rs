@@ -99,6 +99,7 @@ fn revision(class: ClassName, state: StateShape, indexes: Vec<Index>) -> NewRevi
         doc: String::new(),
         state: Some(state),
         force: false,
+        accepted: Vec::new(),
         lose_state: Vec::new(),
         canary: None,
         start: None,

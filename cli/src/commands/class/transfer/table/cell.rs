@@ -4,7 +4,8 @@
 //! apostrophe always restores the text, and an apostrophe before any other text is kept.
 //!
 //! A spreadsheet that expects another delimiter ignores the quotes around a cell, and splits it
-//! into parts. So each part gets an apostrophe by the same rule.
+//! into parts. So each part gets an apostrophe by the same rule. Commas end a part only in a table
+//! with tabs, where a cell with a comma does not even have quotes.
 
 use std::borrow::Cow;
 
@@ -47,6 +48,28 @@ pub(super) fn unguard_parts(cell: &str) -> String {
     let mut text = parts.next().unwrap_or_default().to_owned();
     text.extend(parts.map(|part| guarded_text(part, is_formula_part).unwrap_or(part)));
     text
+}
+
+/// Converts a guarded cell to its form in a file with this delimiter.
+pub(super) fn to_file(cell: String, delimiter: u8) -> String {
+    if delimiter != b'\t' {
+        return cell;
+    }
+    let mut parts = cell.split_inclusive(',');
+    let mut written = parts.next().unwrap_or_default().to_owned();
+    written.extend(parts.map(|part| guard_if(part, is_formula_after_comma)));
+    written
+}
+
+/// The inverse of [`to_file`].
+pub(super) fn from_file(written: &str, delimiter: u8) -> String {
+    if delimiter != b'\t' {
+        return written.to_owned();
+    }
+    let mut parts = written.split_inclusive(',');
+    let mut cell = parts.next().unwrap_or_default().to_owned();
+    cell.extend(parts.map(|part| guarded_text(part, is_formula_after_comma).unwrap_or(part)));
+    cell
 }
 
 /// The cell for an id.
@@ -113,6 +136,14 @@ fn is_formula(text: &str) -> bool {
 fn is_formula_part(part: &str) -> bool {
     part.trim_start_matches(|it: char| it.is_whitespace() || it == '"')
         .starts_with(FORMULA_STARTS)
+}
+
+/// A number before a comma or a closing bracket cannot be continued as a formula. So a JSON list
+/// such as `[1,-2]` stays valid for other programs.
+fn is_formula_after_comma(part: &str) -> bool {
+    let element = part.trim_end_matches([',', ']', '}']);
+    let is_closed_number = element.len() < part.len() && number::is_json(element);
+    is_formula_part(part) && !is_closed_number
 }
 
 /// Whether a spreadsheet or an import would take the id for something else.

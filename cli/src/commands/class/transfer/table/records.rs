@@ -32,6 +32,7 @@ pub(super) struct Records {
     parser: Reader<Take<File>>,
     /// The same file, at the end of the last row.
     source: BufReader<File>,
+    delimiter: u8,
     line: u64,
     is_after_carriage_return: bool,
 }
@@ -54,6 +55,7 @@ impl Records {
         Ok(Self {
             parser,
             source: BufReader::new(file.reopen()?),
+            delimiter,
             line: 1,
             is_after_carriage_return: false,
         })
@@ -77,9 +79,10 @@ impl Records {
             let (empty_lines, text) = raw.split_at(breaks);
             self.count_lines(empty_lines);
             let is_quoted = quoted_cells(text, &record);
+            let cells = record.iter().map(|it| cell::from_file(it, self.delimiter));
             let row = Row {
                 line: self.line,
-                cells: record.iter().map(str::to_owned).collect(),
+                cells: cells.collect(),
                 is_malformed: raw.len() >= ROW_BYTES_MAX || is_quoted.is_none(),
                 is_quoted: is_quoted.unwrap_or_default(),
             };

@@ -611,6 +611,23 @@ fn formula_after_another_delimiter_stays_text() {
 }
 
 #[test]
+fn formula_in_a_table_with_tabs_stays_text() {
+    let fields = r#""=h,=1":"=1+1","a":"x,=1+1,'=2, +3;=4\t=5,-6","b":[1,-2,-3],"c":["x,=1"]"#;
+    let lines = [line("@a,=1", fields)];
+    let table = export(&lines, &undeclared(), b'\t');
+    assert!(table.contains("x,'=1+1,''=2,' +3;'=4\t'=5,'-6"), "{table}");
+    assert!(table.contains("\t[1,-2,-3]\t"), "{table}");
+    let mut parts = table.split([',', ';', '\t', '\n']);
+    let is_formula = |it: &str| {
+        it.trim_start_matches(['"', ' '])
+            .starts_with(['=', '+', '@'])
+    };
+    assert!(!parts.any(is_formula), "{table}");
+    assert_round_trip(&lines, undeclared);
+    assert_round_trip(&lines, every_type);
+}
+
+#[test]
 fn cell_of_another_state_version_is_refused() {
     let refused = import("id,zip,$state_version\na,10115,2", "", customer());
     assert!(refused.unwrap_err().text().contains("state version 2"));

@@ -53,11 +53,19 @@ pub(crate) fn write_table(
     // Without a byte order mark, Excel reads the file in a legacy encoding.
     out.write_all("\u{feff}".as_bytes())?;
     let mut table = WriterBuilder::new().delimiter(delimiter).from_writer(out);
-    table.write_record(layout.header()).map_err(io_error)?;
+    let written = |cells: Vec<String>| -> Vec<String> {
+        cells
+            .into_iter()
+            .map(|it| cell::to_file(it, delimiter))
+            .collect()
+    };
+    table
+        .write_record(written(layout.header()))
+        .map_err(io_error)?;
     let (mut rows, mut outdated, mut long) = (1_u64, 0, 0);
     while let Some(object) = next_object(&mut lines)? {
         outdated += u64::from(layout.is_outdated(&object));
-        let row = layout.row(object)?;
+        let row = written(layout.row(object)?);
         let is_long = |cell: &String| cell.encode_utf16().count() > SPREADSHEET_CELL_MAX;
         long += u64::from(row.iter().any(is_long));
         rows += 1;

@@ -165,11 +165,6 @@ async fn invalid_arguments_of_imports_end_the_turn() {
             "[\"1\",\"a\",\"k\"]",
             "objects.get: \"1\" is not a valid class name",
         ),
-        (
-            "other",
-            "[\"A\",\"..\",\"k\"]",
-            "objects.get: \"..\" is not a valid object id",
-        ),
     ] {
         let problem = call_error(&component, json(method, body), Code::Invalid).await;
         assert!(problem.detail.contains(expected), "{problem}");
@@ -177,6 +172,18 @@ async fn invalid_arguments_of_imports_end_the_turn() {
     assert_eq!(
         call_json(&component, "other", "[\"A\",\"a\",\"k\"]").await,
         "\"a/k\""
+    );
+}
+
+/// An id can come from a client, so the guest can handle an invalid one.
+#[tokio::test]
+async fn impossible_object_id_does_not_end_the_turn() {
+    let (_fixture, component) = types().await;
+    let arguments = r#"["A","..","k"]"#;
+    assert_eq!(call_json(&component, "other", arguments).await, "null");
+    assert_eq!(
+        call_json(&component, "problem-of-call", arguments).await,
+        "\"invalid\""
     );
 }
 

@@ -105,6 +105,13 @@ impl Guest for Types {
         objects::get(&ObjectRef { class, id }, &key).map(text)
     }
 
+    fn problem_of_call(class: String, id: String, method: String) -> Option<String> {
+        match objects::invoke(&ObjectRef { class, id }, &method, b"") {
+            Err(objects::Error::Problem(problem)) => Some(problem.code),
+            _ => None,
+        }
+    }
+
     fn who() -> String {
         let object = context::self_().map_or("nobody".into(), |object| {
             format!("{}/{}", object.class, object.id)

@@ -91,6 +91,12 @@ pub fn purse() -> Bytes {
     built("tests/guests/purse")
 }
 
+/// From `tests/guests`: two interfaces with functions of the same names, an `authorize` and an HTTP
+/// handler.
+pub fn departments() -> Bytes {
+    built("tests/guests/departments")
+}
+
 /// From `tests/guests`: runs programs that query and write several objects.
 pub fn shelf() -> Bytes {
     built("tests/guests/shelf")
@@ -159,6 +165,21 @@ pub fn webhook() -> Bytes {
 /// Of `tests/guests`: returns its argument, for every type.
 pub fn types() -> Bytes {
     built("tests/guests/types")
+}
+
+/// From `tests/guests`: calls its own methods through typed imports.
+pub fn typed_caller() -> Bytes {
+    built("tests/guests/typed_caller")
+}
+
+/// From `tests/guests`: has each WIT type inside the others, for generators of clients.
+pub fn every_type() -> Bytes {
+    built("tests/guests/every_type")
+}
+
+/// From `tests/guests`: has the types of the Rust SDK that WIT lacks, for generators of clients.
+pub fn sdk_types() -> Bytes {
+    built("tests/guests/sdk_types")
 }
 
 /// From `tests/guests`: has the state version 2, and an upgrade hook.

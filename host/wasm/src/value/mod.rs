@@ -22,6 +22,7 @@
 //! | `enum`, `flags` | string, array of strings |
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
+mod call_values;
 mod declared;
 mod field_types;
 mod json_number;
@@ -34,11 +35,13 @@ mod state_schema;
 mod string_formats;
 #[cfg(test)]
 mod tests;
+mod type_names;
 mod type_text;
 mod validation;
 mod wit_to_json;
 mod wit_types;
 
+pub(crate) use call_values::{decode_output, encode_arguments};
 pub(crate) use declared::DeclaredTypes;
 pub use field_types::FieldTypes;
 pub use json_outline::{DEPTH_MAX, is_deeper_than};
@@ -47,6 +50,7 @@ pub(crate) use json_to_wit::{ArgumentMemory, json_value};
 pub use signature::NOTHING_WRITTEN;
 pub use signature::{CallOutput, too_large};
 pub(crate) use signature::{Signature, bytes_output, handler_error};
+pub(crate) use type_names::TypeNames;
 pub(crate) use type_text::parse_type;
 pub(crate) use wit_to_json::list_bytes;
 pub(crate) use wit_types::{NAMES_BYTES_MAX, TypeBudget, UnsupportedType, WitType, convert_type};

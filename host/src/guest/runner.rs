@@ -97,7 +97,14 @@ impl GuestRunner {
         if let (Err(problem), Some(call)) = (&mut result, unknown)
             && problem.kind() == Code::NotFound
         {
-            problem.hint = method_hint(&class.class, &call, access.object().is_none());
+            // Only the catalog has the methods of a class.
+            let catalog = self.objects.catalog();
+            let deployed = catalog.class(class.name.as_str());
+            let mut versions = deployed.into_iter().flat_map(Class::variants);
+            let running = (class.class.id, class.class.version);
+            if let Some(version) = versions.find(|it| (it.id, it.version) == running) {
+                problem.hint = method_hint(version, &call, access.object().is_none());
+            }
         }
         (result, access)
     }

@@ -76,10 +76,10 @@ fn interface_follows_canary_and_rollback() {
             let is_ledger = get(&class, &id).await == "ledger";
             assert_eq!(is_ledger, class.is_canary(&id, 50), "{id}");
         }
-        class.promote().await.expect(200);
+        class.promote().await.expect(201);
         assert_eq!(get(&class, "o").await, "ledger");
 
-        class.roll_back(None).await.expect(200);
+        class.roll_back(None).await.expect(201);
         assert_eq!(get(&class, "o").await, 0);
     });
 }
@@ -92,7 +92,7 @@ async fn keys_outlast_an_upload_without_a_manifest_and_a_restart(kind: Kind) {
 
     // An empty custom section with the name `x` gives the component another digest.
     let rebuilt = [&guests::departments()[..], b"\0\x02\x01x"].concat();
-    class.upload(rebuilt.into(), None).send().await.expect(200);
+    class.upload(rebuilt.into(), None).send().await.expect(201);
     server.stop().await;
     server.launch().await;
 

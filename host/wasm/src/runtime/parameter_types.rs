@@ -24,7 +24,9 @@ impl ParameterTypes {
             .collect::<Option<_>>()?;
 
         // The catalog has a schema for each method. Unless the component has declared that schema,
-        // it follows from the WIT types, and those alone decide about a call.
+        // it follows from the WIT types, and those alone decide about a call. A derived schema with
+        // the names of types differs from `derived` too. But no named type can carry a declared
+        // schema, so `declared` is `None` then.
         let schema = MethodSchema {
             result: None,
             error: None,

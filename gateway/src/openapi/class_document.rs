@@ -68,7 +68,11 @@ pub(super) fn class_document(gateway: &Value, class: &Class, only_public: bool) 
         class.name
     );
     let mut document = gateway.clone();
-    document["info"] = json!({ "title": class.name, "version": class.version.to_string(), "description": description });
+    document["info"] = json!({
+        "title": class.name,
+        "version": class.version.to_string(),
+        "description": description,
+    });
     add_doc(&mut document["info"], &class.doc);
     document["tags"] = json!([
         { "name": "methods", "description": "Calls on an object." },

@@ -40,7 +40,12 @@ fn to(name: &str) -> Value {
 }
 
 fn object(members: &Value, required: &[&str]) -> Value {
-    json!({ "type": "object", "properties": members, "required": required, "additionalProperties": false })
+    json!({
+        "type": "object",
+        "properties": members,
+        "required": required,
+        "additionalProperties": false,
+    })
 }
 
 #[test]
@@ -67,7 +72,10 @@ fn named_type_of_wit_is_one_schema_and_older_schemas_get_names() {
     ];
     assert_eq!(type_names(&document), expected);
     let schemas = &document["components"]["schemas"];
-    let cases = json!([{ "type": "string", "enum": ["idle"] }, { "$ref": "#/components/schemas/UsageJob" }]);
+    let cases = json!([
+        { "type": "string", "enum": ["idle"] },
+        { "$ref": "#/components/schemas/UsageJob" },
+    ]);
     assert_eq!(schemas["Usage"]["oneOf"], cases);
     for name in ["Job", "UnnamedArgumentsValue"] {
         assert_eq!(schemas[name]["properties"]["cpu-ms"]["type"], "integer");
@@ -120,13 +128,13 @@ fn different_types_with_one_name_stay_apart() {
 /// Whether generators get a type for it or not, a schema allows the values that it has declared.
 #[test]
 fn document_allows_exactly_the_declared_values() {
-    let [text, integer, null] = ["string", "integer", "null"].map(|ty| json!({ "type": ty }));
+    let [text, integer, none] = ["string", "integer", "null"].map(|ty| json!({ "type": ty }));
     let case = |key: &str, payload: &Value| object(&json!({ key: payload }), &[key]);
     let tagged = |tag: &str| object(&json!({ "a": { "const": tag } }), &["a"]);
     let list = |item: &Value| json!({ "type": "array", "items": item });
     let definitions = json!({
         "A": case("a", &integer),
-        "Maybe": { "anyOf": [to("A"), null] },
+        "Maybe": { "anyOf": [to("A"), none] },
         "Tree": { "anyOf": [integer, list(&to("Tree"))] },
     });
     let values = json!([
@@ -136,11 +144,11 @@ fn document_allows_exactly_the_declared_values() {
     ]);
     for (schema, is_typed) in [
         (
-            json!({ "anyOf": [{ "const": "x" }, to("A"), case("b", &null)] }),
+            json!({ "anyOf": [{ "const": "x" }, to("A"), case("b", &none)] }),
             true,
         ),
         (json!({ "anyOf": [tagged("x"), tagged("y")] }), true),
-        (json!({ "anyOf": [text, integer, null] }), true),
+        (json!({ "anyOf": [text, integer, none] }), true),
         (json!({ "enum": ["x", null] }), true),
         (to("Maybe"), true),
         (list(&to("Maybe")), true),
@@ -149,10 +157,10 @@ fn document_allows_exactly_the_declared_values() {
             true,
         ),
         (
-            json!({ "anyOf": [case("a", &null), case("b", &null)] }),
+            json!({ "anyOf": [case("a", &none), case("b", &none)] }),
             false,
         ),
-        (json!({ "anyOf": [to("A"), case("a", &text), null] }), false),
+        (json!({ "anyOf": [to("A"), case("a", &text), none] }), false),
         (json!({ "anyOf": [integer, { "type": "number" }] }), false),
         (json!({ "enum": ["x", "X"] }), false),
         (json!({ "enum": [true, 1] }), false),

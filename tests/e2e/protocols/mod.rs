@@ -6,6 +6,7 @@ mod http;
 pub(crate) mod mcp;
 mod openapi;
 mod openapi_classes;
+mod openapi_generators;
 mod openapi_release;
 mod parity;
 mod parity_rejections;

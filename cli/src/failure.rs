@@ -195,11 +195,16 @@ impl Failure {
                 Some("the call may have taken effect; read the state before you try again")
             }
             Self::Read { what, source }
+                if what.contains('\\') && source.kind() == io::ErrorKind::NotFound =>
+            {
+                Some("separate the folders of a path with /, and not with \\")
+            }
+            Self::Read { what, source }
                 if Path::new(what).extension() == Some("wasm".as_ref())
                     && source.kind() == io::ErrorKind::NotFound =>
             {
                 Some(
-                    "build it first, such as with `cargo build --target wasm32-wasip2 --release`, `npm run build` or `python -m oprc_sdk.build`",
+                    "build it first, such as with `cargo component build --release`, `cargo build --target wasm32-wasip2 --release`, `npm run build` or `python -m oprc_sdk.build`",
                 )
             }
             Self::Create { source, .. } if source.kind() == io::ErrorKind::AlreadyExists => Some(

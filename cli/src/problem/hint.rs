@@ -17,6 +17,12 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         {
             return not_found(problem);
         }
+        "invalid" if server_hint.starts_with("call it without an object") => {
+            "call it without an object: `oprc invoke CLASS FUNCTION`"
+        }
+        "invalid" if server_hint.starts_with("call it on an object") => {
+            "call it on an object: `oprc invoke CLASS/ID METHOD`"
+        }
         "object-too-large" => {
             "`oprc get CLASS/ID` shows its fields page by page, and with --all at once"
         }

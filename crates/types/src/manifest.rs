@@ -594,7 +594,15 @@ fn check_own_grid(setting: Option<&GridSetting>) -> Result<Option<OwnGrid>, Prob
 }
 
 fn invalid_toml(error: &toml::de::Error) -> Problem {
-    invalid(error.to_string().trim_end())
+    let problem = invalid(error.to_string().trim_end());
+    let message = error.message();
+    if message.starts_with("duplicate key") || message.ends_with("map, expected a sequence") {
+        return problem.hint(
+            "write a key only once; a table that can occur several times has double brackets, as \
+             in [[class]] and [[class.index]]",
+        );
+    }
+    problem
 }
 
 /// Checks the syntax and the levels of a manifest. The parser accepts over 6,000 levels, because it

@@ -55,6 +55,14 @@ fn complete_manifest_is_parsed() {
 }
 
 #[test]
+fn single_brackets_of_a_repeated_table_get_a_hint() {
+    for text in ["[class]\n[class]", "[class]\n[class.index]\nname = 'a'"] {
+        let hint = Manifest::parse_all(text).unwrap_err().hint;
+        assert!(hint.contains("[[class.index]]"), "{text}: {hint}");
+    }
+}
+
+#[test]
 fn limit_above_cap_is_rejected() {
     for setting in LIMIT_SETTINGS {
         // a burst needs a rate

@@ -28,8 +28,9 @@ fn this_object() -> ObjectRef {
     context::self_().expect("a method has an object")
 }
 
-fn when(due: Due) -> Options {
-    Options { due, key: None }
+fn when(due: Due, key: Option<&str>) -> Options {
+    let key = key.map(Into::into);
+    Options { due, key }
 }
 
 struct Component;
@@ -42,8 +43,9 @@ impl meter::Guest for Component {
     fn add(units: u32) -> Result<i64, meter::MeterError> {
         let plan: Plan = load("plan").ok_or(meter::MeterError::NoPlan)?;
         if fields::get("units").is_none() {
-            // A timer is a delayed message of an object to itself.
-            send::close_period(&this_object(), &when(Due::Delay(plan.period_ms.into())));
+            // A timer is a delayed message with a key, by which it can be listed and cancelled.
+            let timer = when(Due::Delay(plan.period_ms.into()), Some("period"));
+            send::close_period(&this_object(), &timer);
         }
         Ok(fields::increment("units", units.into()))
     }
@@ -62,7 +64,7 @@ impl meter::Guest for Component {
             id: format!("{customer}-{}", bill.period),
         };
         // The message and the deletion commit together, so each unit is billed exactly once.
-        send::issue(&invoice, &when(Due::Now), &customer, bill);
+        send::issue(&invoice, &when(Due::Now, None), &customer, bill);
         fields::delete("units");
     }
 }

@@ -7,7 +7,7 @@
 use oprc_types::catalog::{CatalogView, ClassUse};
 use oprc_types::consent::change_name;
 use oprc_types::error::{Code, Problem};
-use oprc_types::wire::{ClassDeployment, Deploy};
+use oprc_types::wire::{ClassDeployment, Deploy, Deployed};
 use oprc_wasm::LoadedComponent;
 
 use super::consent::Objection;
@@ -55,6 +55,28 @@ pub(super) fn check_callees(
         });
     }
     objections
+}
+
+/// Returns the warnings about the typed imports of the component of `part`, unless an earlier class
+/// has the same component. They are compared with the `planned` classes, and with the deployed
+/// classes of the same team.
+pub(super) fn import_warnings(
+    view: &CatalogView,
+    deploy: &Deploy,
+    planned: &[Deployed],
+    part: &ClassDeployment,
+    component: &LoadedComponent,
+) -> Vec<String> {
+    let first = deploy.classes.iter().find(|it| it.digest == part.digest);
+    if first.is_some_and(|first| first.class != part.class) || !component.has_typed_imports() {
+        return Vec::new();
+    }
+    let is_unchanged = |name: &&str| planned.iter().all(|it| it.class.name != *name);
+    let known = known_classes(view, deploy).into_iter().filter(is_unchanged);
+    let deployed = known.filter_map(|name| view.class(name));
+    let of_team = deployed.filter(|class| class.settings.team() == part.settings.team());
+    let classes: Vec<_> = planned.iter().map(|it| &it.class).chain(of_team).collect();
+    component.import_warnings(&classes)
 }
 
 /// The classes of the deployment, and the deployed ones that one of them may use. A deployer does

@@ -14,10 +14,11 @@ use oprc_types::wire::{ClassDeployment, Deploy, Deployed};
 use oprc_wasm::{Assets, LoadPurpose, LoadedComponent};
 use tokio::time::{Instant, timeout_at};
 
-use super::callees::check_callees;
+use super::callees::{check_callees, import_warnings};
 use super::confinement::keep_confinement;
 use super::consent::Consent;
 use super::context::DeployContext;
+use super::shared_components::check_sharing;
 use super::state_loss::{canary_refusal, record_consent};
 use super::trigger_targets::rejected_triggers;
 use crate::components::class_registry::{component_missing, egress_policy};
@@ -48,6 +49,7 @@ pub(super) async fn check_deployment(
     let mut refusals = Vec::new();
     let mut objections = Vec::new();
     let mut warnings = Vec::new();
+    let mut components = Vec::new();
     for part in &deploy.classes {
         let retries = consent.accepts(&change_name(&[&part.class], &["recompile"])) || deploy.force;
         let component = load_uploaded(host, part, retries, deadline).await?;
@@ -55,6 +57,10 @@ pub(super) async fn check_deployment(
         let view = host.odgm.catalog().view();
         let misspelt = check_callees(&view, deploy, part, &component, &mut own_warnings);
         objections.extend(consent.overrule(misspelt, deploy.force, &mut own_warnings));
+        match check_sharing(deploy, part, &component) {
+            Ok(warning) => own_warnings.extend(warning),
+            Err(problem) => refusals.push(problem),
+        }
         let mut confined = part.clone();
         if !deploy.unconfine {
             match keep_confinement(host, &mut confined) {
@@ -73,6 +79,7 @@ pub(super) async fn check_deployment(
                 ..problem
             }),
         }
+        components.push(component);
     }
 
     let changes = revisions.iter().cloned().map(ClassChange::from).collect();
@@ -82,11 +89,13 @@ pub(super) async fn check_deployment(
         let plan = |revision| plan_with_all_consents(host, revision);
         revisions.iter().filter_map(plan).collect()
     });
-    for (part, warnings) in deploy.classes.iter().zip(&mut warnings) {
+    for ((part, component), warnings) in deploy.classes.iter().zip(&components).zip(&mut warnings) {
         if let Some(next) = planned.iter().find(|it| it.class.name == part.class) {
+            let view = host.odgm.catalog().view();
+            warnings.extend(import_warnings(&view, deploy, &planned, part, component));
             consent.mark_matched(&next.accepted);
-            refusals.extend(canary_refusal(&host.odgm.catalog().view(), next, part));
-            let rejected = rejected_triggers(&host.odgm.catalog().view(), &planned, &next.class);
+            refusals.extend(canary_refusal(&view, next, part));
+            let rejected = rejected_triggers(&view, &planned, &next.class);
             objections.extend(consent.overrule(rejected, deploy.force, warnings));
         }
         let revision = revisions.iter().find(|it| it.class.as_str() == part.class);
@@ -267,11 +276,9 @@ fn warnings_about(
         )
     });
     let sharing = deploy.classes.iter().filter(|it| it.digest == part.digest);
-    let choices: Vec<_> = sharing
-        .map(|it| (it.class.as_str(), it.settings.exports.as_ref()))
-        .collect();
+    let choices: Vec<_> = sharing.map(|it| it.settings.exports.as_ref()).collect();
     let mut warnings = component.warnings();
-    warnings.extend(left_out.chain(component.choice_warnings(&choices)));
+    warnings.extend(left_out.chain(component.handler_warning(&choices)));
     warnings
 }
 

@@ -33,8 +33,8 @@ const ACCEPTED_SEARCH_MAX: Duration = Duration::from_secs(5);
 /// The partitions that are searched at once.
 const PARALLEL_PARTITIONS: usize = 8;
 
-const REMEDY: &str = "wait until these messages have run, cancel the timers with `oprc work \
-                      cancel`, or deploy a version that accepts them";
+const REMEDY: &str = "wait until these messages have run, or deploy a version that accepts them; \
+                      `oprc work cancel SENDER KEY` cancels a timer that has a key";
 
 /// The rejected messages of a class so far, by the name of their method.
 type Findings = Mutex<BTreeMap<String, RejectedMessages>>;

@@ -22,6 +22,7 @@ mod distribution;
 mod indexes;
 mod message_trial;
 mod operations;
+mod shared_components;
 mod state_loss;
 mod trigger_targets;
 mod unique_indexes;

@@ -14,7 +14,8 @@ embedded!(
     plain_and_multipart,
     identical_upload_creates_no_version,
     bad_forms,
-    bad_manifests
+    bad_manifests,
+    manifest_can_be_utf_16
 );
 
 fn fresh(server: &Server) -> Class {
@@ -281,6 +282,18 @@ async fn bad_manifests(server: Server) {
         .send()
         .await
         .problem(Code::NotFound);
+}
+
+/// Windows programs save text as UTF-16, with a byte order mark.
+async fn manifest_can_be_utf_16(server: Server) {
+    let class = fresh(&server);
+    let text = "\u{feff}[class]\r\nreadonly = ['value']\r\n";
+    let manifest: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let parts: [(&str, &[u8]); 2] = [("component", &guests::counter()), ("manifest", &manifest)];
+    let upload = multipart(server.http().put(class.path()), &parts);
+    upload.send().await.expect(201);
+    let read = format!("{}/invoke/value", class.object("a").path());
+    assert_eq!(server.http().get(read).send().await.expect(200).json(), 0);
 }
 
 /// An aborted or timed out upload deploys nothing, and does not block the next one.

@@ -236,18 +236,25 @@ async fn project_is_warned_of_exports_that_it_has_not_assigned(kind: Kind) {
     let _logs_on_panic = server.show_logs_on_panic();
     let project = server.scratch();
     fs::write(project.join("all.wasm"), guests::departments()).unwrap();
-    let warnings = async |of_meter: &str, of_ledger: &str| {
+    let deploy = async |of_meter: &str, of_ledger: &str| {
         let manifest = format!(
             "[[class]]\nname = 'Meter'\ncomponent = 'all.wasm'\n{of_meter}\n\
              [[class]]\nname = 'Ledger'\n{of_ledger}"
         );
         fs::write(project.join("oprc.toml"), manifest).unwrap();
-        let deployed = server.cli(&["deploy", "--force"]).await;
+        server.cli(&["deploy", "--force"]).await
+    };
+    let refused = deploy(METER, "").await;
+    assert_eq!(refused.code, 1, "{}", refused.err);
+    assert!(refused.err.contains("private in Meter"), "{}", refused.err);
+
+    let warnings = async |of_meter: &str, of_ledger: &str| {
+        let deployed = deploy(of_meter, of_ledger).await;
         assert_eq!(deployed.code, 0, "{}", deployed.err);
         ["Ledger has the functions of all", "handler serves no class"]
             .map(|warning| deployed.err.contains(warning))
     };
-    assert_eq!(warnings(METER, "").await, [true, false]);
+    assert_eq!(warnings("interface = 'meter'", "").await, [true, false]);
     assert_eq!(warnings(METER, LEDGER).await, [false, true]);
     let serving = format!("{LEDGER}http_handler = true");
     assert_eq!(warnings(METER, &serving).await, [false, false]);

@@ -194,6 +194,31 @@ fn deployment_refuses_an_import_that_cannot_be_a_call() {
 }
 
 #[test]
+fn deployment_warns_of_imports_that_fit_no_method() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let class = Class {
+            http: server.http(),
+            name: "Billing".to_owned(),
+        };
+        let warnings = async |manifest: &str| {
+            let deployed = class.redeploy(guests::typed_caller(), manifest).await;
+            deployed.expect(201).json()["warnings"].clone()
+        };
+        let expected = json!([
+            "a call of the import `multiply` can fail: Billing.multiply returns u64",
+            "a call of the import `get-invoice` can fail: Billing.get-invoice has no parameter \
+             `number`",
+        ]);
+        assert_eq!(warnings("").await, expected);
+
+        let without_numbers = warnings("functions = ['multiply']").await.to_string();
+        let expected = "the import `numbers` is no function of your classes";
+        assert!(without_numbers.contains(expected), "{without_numbers}");
+    });
+}
+
+#[test]
 fn typed_imports_wait_for_finalize() {
     run(async {
         let server = server_before_finalize().await;

@@ -535,8 +535,11 @@ fn resolve(
     text: Option<String>,
     manifest: Manifest,
 ) -> Result<Deployment> {
-    let none =
-        "no component is given: use `oprc deploy FILE.wasm`, or set `component` in oprc.toml";
+    let none = if text.is_some() {
+        "no component is given: use `oprc deploy FILE.wasm`, or set `component` in oprc.toml"
+    } else {
+        "there is no oprc.toml in this directory: use `oprc deploy FILE.wasm`, or --manifest"
+    };
     let component = match (&args.component, &manifest.component) {
         _ if manifest.declines_component() => ComponentSource::Empty,
         (Some(given), _) => ComponentSource::parse(given, Path::new(""))?,

@@ -220,9 +220,9 @@ async fn read_manifest(mut part: Field<'_>) -> Result<Vec<Manifest>> {
         }
         bytes.extend_from_slice(&piece);
     }
-    let text =
-        str::from_utf8(&bytes).map_err(|_| ApiError::invalid("the manifest is not UTF-8"))?;
-    Ok(Manifest::parse_all(text)?)
+    let text = oprc_text::decode(&bytes)
+        .map_err(|error| ApiError::invalid(format!("cannot read the manifest: {error}")))?;
+    Ok(Manifest::parse_all(&text)?)
 }
 
 async fn receive(

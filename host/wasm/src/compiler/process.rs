@@ -158,8 +158,9 @@ fn explain(status: ExitStatus, log: &str, limits: CompileLimits) -> CompileError
 
 fn refused(detail: impl Into<String>) -> CompileError {
     let hint = "the host remembers this; `oprc deploy --accept CLASS:recompile` \
-                (accept=CLASS:recompile) tries again. The limits are compile-cpu-time and \
-                compile-memory-mib in [tuning] of the host's settings file";
+                (accept=CLASS:recompile) tries again, or --force before `oprc cluster finalize`. \
+                The limits are compile-cpu-time and compile-memory-mib in [tuning] of the host's \
+                settings file";
     let problem = invalid(detail).with_execution(Execution::NotRun);
     CompileError::Refused(problem.hint(hint), REFUSAL_TIME)
 }

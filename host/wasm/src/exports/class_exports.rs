@@ -106,34 +106,21 @@ impl ComponentExports {
         Ok(())
     }
 
-    /// Returns the warnings about `classes`, which one deployment makes of this component. Each
-    /// class comes with its name.
-    pub(crate) fn choice_warnings(&self, classes: &[(&str, Option<&ExportChoice>)]) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if classes.len() > 1 && self.selectable.len() > 1 {
-            let has_all =
-                |choice: Option<&ExportChoice>| choice.is_none_or(|it| it.interface.is_none());
-            let unselected = classes.iter().filter(|(_, choice)| has_all(*choice));
-            warnings.extend(unselected.map(|(class, _)| {
-                format!(
-                    "class {class} has the functions of all interfaces as its methods, also those \
-                     that are private in another class; set `interface` in its table to one of {}",
-                    self.selectable_names()
-                )
-            }));
-        }
-
-        let ignores_handler = |(_, choice): &(&str, Option<&ExportChoice>)| {
+    /// Returns a warning if no class with these `choices` uses the HTTP handler.
+    pub(crate) fn handler_warning(&self, choices: &[Option<&ExportChoice>]) -> Option<String> {
+        let ignores_handler = |choice: Option<&ExportChoice>| {
             choice.is_some_and(|it| it.interface.is_some() && it.http_handler.is_none())
         };
-        if self.http_handler.is_some() && classes.iter().all(ignores_handler) {
-            warnings.push(
-                "the component's HTTP handler serves no class of this deployment; set \
-                 `http_handler = true` in the table of the class that it belongs to"
-                    .to_owned(),
-            );
-        }
-        warnings
+        let warning = "the component's HTTP handler serves no class of this deployment; set \
+                       `http_handler = true` in the table of the class that it belongs to";
+        (self.http_handler.is_some() && choices.iter().copied().all(ignores_handler))
+            .then(|| warning.to_owned())
+    }
+
+    /// Lists the interfaces, if there are several and `choice` names none of them.
+    pub(crate) fn unchosen_interfaces(&self, choice: Option<&ExportChoice>) -> Option<String> {
+        let has_all = choice.is_none_or(|it| it.interface.is_none());
+        (has_all && self.selectable.len() > 1).then(|| self.selectable_names())
     }
 
     fn selectable_names(&self) -> String {

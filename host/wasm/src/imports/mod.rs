@@ -33,5 +33,5 @@ pub(crate) use context::identity;
 pub use events::output_piece;
 pub(crate) use linkers::Linkers;
 pub(crate) use spin::{is_spin_interface, missing_spin_imports, with_spin_imports};
-pub(crate) use typed_calls::with_typed_imports;
-pub(crate) use typed_signature::{TYPED_IMPORT_HINT, is_typed_import};
+pub(crate) use typed_calls::link_typed_imports;
+pub(crate) use typed_signature::{TYPED_IMPORT_HINT, TypedImport, is_typed_import};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use wasmtime::Result;
-use wasmtime::component::types::{ComponentFunc, ComponentItem};
+use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, Linker, LinkerInstance, Val};
 
 use super::bindings::oprc::odgm::messages::{self, Due, ObjectRef, Options};
@@ -18,49 +18,51 @@ use super::bindings::oprc::odgm::{context, objects};
 use super::typed_signature::{CallKind, Caught, TypedImport, is_typed_import};
 use crate::error::{error_chain, internal, invalid};
 use crate::instance::{INLINE_BYTES_MAX, StoreData, arguments_bytes_max, payload_bytes_max};
-use crate::value::{ArgumentMemory, WitType, decode_output, encode_arguments};
+use crate::value::{ArgumentMemory, WitType, decode_output, encode_arguments, value_bytes};
 
-/// Returns `linker` with the typed imports of `component`.
+/// Adds the typed imports of `component` to `linker`, and returns them.
 ///
 /// # Errors
 /// Those of [`TypedImport::parse`].
-pub(crate) fn with_typed_imports<'l>(
-    mut linker: Cow<'l, Linker<StoreData>>,
+pub(crate) fn link_typed_imports(
+    linker: &mut Cow<'_, Linker<StoreData>>,
     component: &Component,
-) -> Result<Cow<'l, Linker<StoreData>>, Problem> {
+) -> Result<Vec<Arc<TypedImport>>, Problem> {
     let engine = component.engine();
+    let mut imports = Vec::new();
     let mut bytes = 0;
+    let mut link = |instance: &mut LinkerInstance<'_, StoreData>, name: &str, item| {
+        if let ComponentItem::ComponentFunc(func) = item {
+            let import = Arc::new(TypedImport::parse(name, &func, &mut bytes)?);
+            define(instance, name, Arc::clone(&import))?;
+            imports.push(import);
+        }
+        Ok::<_, Problem>(())
+    };
+
     let ty = component.component_type();
     for (name, import) in ty.imports(engine) {
         if !is_typed_import(name, &import.ty, engine) {
             continue;
         }
-        match import.ty {
-            ComponentItem::ComponentFunc(func) => {
-                define(&mut linker.to_mut().root(), name, &func, &mut bytes)?;
-            }
-            ComponentItem::ComponentInstance(interface) => {
-                let instance = linker.to_mut().instance(name);
-                let mut instance = instance.map_err(|error| invalid(error_chain(&error)))?;
-                for (name, export) in interface.exports(engine) {
-                    if let ComponentItem::ComponentFunc(func) = export.ty {
-                        define(&mut instance, name, &func, &mut bytes)?;
-                    }
-                }
-            }
-            _ => {}
+        let ComponentItem::ComponentInstance(interface) = &import.ty else {
+            link(&mut linker.to_mut().root(), name, import.ty)?;
+            continue;
+        };
+        let instance = linker.to_mut().instance(name);
+        let mut instance = instance.map_err(|error| invalid(error_chain(&error)))?;
+        for (name, export) in interface.exports(engine) {
+            link(&mut instance, name, export.ty)?;
         }
     }
-    Ok(linker)
+    Ok(imports)
 }
 
 fn define(
     instance: &mut LinkerInstance<'_, StoreData>,
     name: &str,
-    func: &ComponentFunc,
-    signature_bytes: &mut usize,
+    import: Arc<TypedImport>,
 ) -> Result<(), Problem> {
-    let import = Arc::new(TypedImport::parse(name, func, signature_bytes)?);
     let defined = instance.func_new_async(name, move |mut store, _, values, results| {
         let import = Arc::clone(&import);
         Box::new(async move {
@@ -86,7 +88,12 @@ async fn run(data: &mut StoreData, import: &TypedImport, values: &[Val]) -> Resu
         callee.send(data, body, options)?;
         return Ok(None);
     };
-    let error = match (callee.call(data, body).await?, result) {
+    // The engine keeps its copy of the arguments while the call waits.
+    data.count_native(values.iter().map(value_bytes).sum())?;
+    let outcome = callee.call(data, body).await?;
+    data.count_native(0)?;
+
+    let error = match (outcome, result) {
         (Ok(_), None) => return Ok(success(None, caught)),
         (Ok(output), Some(ty)) => {
             let value = decode(data, output, ty, "result").await?;

@@ -34,10 +34,12 @@ const CALL_ERROR: &str =
     "variant { failed(string), problem(record { code: string, detail: string }) }";
 
 /// A function that calls the method or function of the same name.
-pub(super) struct TypedImport {
-    pub(super) name: String,
+pub(crate) struct TypedImport {
+    pub(crate) name: String,
+    /// The receiver is an object, and not a class.
+    pub(crate) has_object: bool,
     /// The parameters of the callee, which are the last parameters of the import.
-    pub(super) params: Vec<(String, WitType)>,
+    pub(crate) params: Vec<(String, WitType)>,
     pub(super) kind: CallKind,
 }
 
@@ -136,9 +138,18 @@ impl TypedImport {
         };
         Ok(Self {
             name: name.to_owned(),
+            has_object: func.params().next().is_some_and(|it| it.1 != Type::String),
             params,
             kind,
         })
+    }
+
+    /// The type in which the guest reads the callee's result. `None` if it ignores the result.
+    pub(crate) fn result(&self) -> Option<&WitType> {
+        match &self.kind {
+            CallKind::Message => None,
+            CallKind::Call { result, .. } => result.as_ref(),
+        }
     }
 }
 

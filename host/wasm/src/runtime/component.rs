@@ -30,7 +30,7 @@ use crate::exports::{
     ClassesExport, ComponentExports, ComponentInterface, ExportedFunction, Guest, OTHER_WIT_HINT,
     StateExport, check_import_versions, check_imports, unknown_method,
 };
-use crate::imports::{missing_spin_imports, with_spin_imports, with_typed_imports};
+use crate::imports::{TypedImport, link_typed_imports, missing_spin_imports, with_spin_imports};
 use crate::instance::{
     InstanceRun, RunResources, RunResult, StoreData, check_request, check_result_size,
     record_version,
@@ -54,6 +54,7 @@ pub struct LoadedComponent {
     pub(crate) limits: RunResources,
     /// The names of its types, which the engine does not keep.
     pub(super) type_names: TypeNames,
+    pub(super) typed_imports: Vec<Arc<TypedImport>>,
     arrivals: Arrivals,
 }
 
@@ -93,8 +94,8 @@ impl LoadedComponent {
             check_imports(component, &engine)?;
         }
         let unlinked = |error| does_not_link(&error_chain(&error));
-        let linker = with_spin_imports(linker, component).map_err(unlinked)?;
-        let linker = with_typed_imports(linker, component)?;
+        let mut linker = with_spin_imports(linker, component).map_err(unlinked)?;
+        let typed_imports = link_typed_imports(&mut linker, component)?;
         let pre = linker.instantiate_pre(component).map_err(unlinked)?;
         let exports = ComponentExports::find(component, &engine, declarations, purpose)?;
         Ok(Self {
@@ -103,6 +104,7 @@ impl LoadedComponent {
             slots: slots_of(component),
             exports,
             type_names: TypeNames::default(),
+            typed_imports,
             arrivals: Arrivals::new(limits.scheduler.computing_max, initial_bytes_of(component)),
             limits,
         })
@@ -186,10 +188,14 @@ impl LoadedComponent {
         missing.chain(self.exports.warnings.clone()).collect()
     }
 
-    /// Returns the warnings about the exports that one deployment chooses for its `classes` with
-    /// this component. Each class comes with its name.
-    pub fn choice_warnings(&self, classes: &[(&str, Option<&ExportChoice>)]) -> Vec<String> {
-        self.exports.choice_warnings(classes)
+    /// Returns a warning if no class with these `choices` uses the component's HTTP handler.
+    pub fn handler_warning(&self, choices: &[Option<&ExportChoice>]) -> Option<String> {
+        self.exports.handler_warning(choices)
+    }
+
+    /// Lists the exported interfaces, if there are several and `settings` choose none of them.
+    pub fn unchosen_interfaces(&self, settings: &ClassSettings) -> Option<String> {
+        self.exports.unchosen_interfaces(settings.exports.as_ref())
     }
 
     /// Returns the names of its classes, if it has several.

@@ -4,6 +4,7 @@ mod call_start;
 mod capacity;
 mod component;
 mod config;
+mod import_checks;
 mod instance_reuse;
 mod loaded_components;
 mod loader;

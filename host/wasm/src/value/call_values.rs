@@ -61,3 +61,33 @@ pub(crate) fn decode_output(
     decode(json, ty, &ValuePath::root(root), memory)
         .map_err(|ValueError(detail)| abbreviate_json(&detail))
 }
+
+/// Returns the memory that `value` occupies in the host.
+pub(crate) fn value_bytes(value: &Val) -> usize {
+    let name_bytes = |name: &String| size_of::<String>() + name.len();
+    let payload_bytes = |payload: &Option<Box<Val>>| payload.as_deref().map_or(0, value_bytes);
+    let parts = match value {
+        Val::String(text) | Val::Enum(text) => text.len(),
+        Val::List(items) | Val::Tuple(items) => items.iter().map(value_bytes).sum(),
+        Val::Record(members) => (members.iter())
+            .map(|(name, member)| name_bytes(name) + value_bytes(member))
+            .sum(),
+        Val::Flags(names) => names.iter().map(name_bytes).sum(),
+        Val::Variant(name, payload) => name.len() + payload_bytes(payload),
+        Val::Option(payload) | Val::Result(Ok(payload) | Err(payload)) => payload_bytes(payload),
+        _ => 0,
+    };
+    size_of::<Val>() + parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_byte_of_a_list_counts_as_a_value() {
+        let bytes = Val::List(vec![Val::U8(0); 1_000]);
+        let optional = Val::Option(Some(Box::new(bytes)));
+        assert_eq!(value_bytes(&optional), 1_002 * size_of::<Val>());
+    }
+}

@@ -41,7 +41,7 @@ mod validation;
 mod wit_to_json;
 mod wit_types;
 
-pub(crate) use call_values::{decode_output, encode_arguments};
+pub(crate) use call_values::{decode_output, encode_arguments, value_bytes};
 pub(crate) use declared::DeclaredTypes;
 pub use field_types::FieldTypes;
 pub use json_outline::{DEPTH_MAX, is_deeper_than};

@@ -51,10 +51,11 @@ fn memory(overcommit_policy: &str) -> Finding {
 }
 
 fn address_space() -> Finding {
+    let here = |capacity: &Capacity| format!("for a server that is started here, {capacity}");
     match Capacity::of_this_process() {
         Err(error) => Finding::error(ADDRESS_SPACE, format!("a host cannot {error}")),
-        Ok(capacity) if capacity.has_pool() => Finding::ok(ADDRESS_SPACE, capacity.to_string()),
-        Ok(capacity) => Finding::warning(ADDRESS_SPACE, capacity.to_string()).remedy(
+        Ok(capacity) if capacity.has_pool() => Finding::ok(ADDRESS_SPACE, here(&capacity)),
+        Ok(capacity) => Finding::warning(ADDRESS_SPACE, here(&capacity)).remedy(
             "ulimit -v unlimited, LimitAS=infinity in a systemd unit, or a kernel with virtual \
              addresses of at least 47 bits",
         ),

@@ -3,7 +3,7 @@
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Bank, Party, Plan, TransferKind, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 const HOSTS: usize = 3;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use oprc_tests::{Class, ClusterStatus, Ledger, Party, Plan, guests, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 #[test]
 #[ignore = "slow"]

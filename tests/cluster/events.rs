@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oprc_tests::{Class, Events, Party, Plan, brief, guests, run, seed, within};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

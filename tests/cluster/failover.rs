@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use futures::future::join_all;
 use oprc_tests::{Class, Party, Plan, eventually, guests, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 
 #[test]

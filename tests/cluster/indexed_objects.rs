@@ -16,7 +16,7 @@ use oprc_tests::{
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 const OBJECTS: usize = 200;

@@ -2,7 +2,7 @@
 //! host and network faults. Afterwards the cluster recovers without an operator.
 
 use oprc_tests::{Cluster, Consistency, Plan, Registers, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use crate::fault_injection::{Fault, hold};

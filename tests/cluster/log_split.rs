@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use oprc_tests::{Class, Cluster, ClusterStatus, Ledger, Party, Plan, guests, run, seed, within};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::Value;
 
 use crate::snapshot_transfer::fill;

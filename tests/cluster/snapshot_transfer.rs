@@ -10,7 +10,7 @@ use oprc_tests::{
     Call, Class, Cli, Cluster, Consistency, Ledger, Party, Plan, eventually, guests, run, seed,
     write_secret,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use oprc_types::error::Code;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use oprc_types::id::Digest;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use serde_json::{Map, Number, Value, json};
 
 use crate::openapi::Schema;

@@ -169,7 +169,7 @@ fn padded_table(rows: Vec<Vec<String>>) -> String {
         table.force_no_tty();
     }
     table
-        .load_preset(presets::NOTHING)
+        .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .add_rows(rows);
     for column in table.column_iter_mut() {

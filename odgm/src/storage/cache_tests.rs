@@ -5,7 +5,7 @@
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rocksdb::WriteBatch;
 
 use super::*;

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::common::{fields, increment, open, tag};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const DIR: &str = "OPRC_TEST_DIR";
 const OBJECTS: usize = 24;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use oprc_types::id::ClassName;
 use oprc_types::path_segment;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::args::BenchArgs;
 use crate::call_template::{CallTemplate, RequestTemplate, fill};

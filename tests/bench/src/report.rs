@@ -33,7 +33,7 @@ pub(super) fn table(results: &[Measurement]) -> String {
         ]
     });
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(header);
+    table.load_style(presets::NOTHING).set_header(header);
     table.add_rows(rows).trim_fmt()
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use oprc_tests::{BackgroundLoad, Class, Cluster, LoadStopped, guests, within};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::checker::Record;
 use super::model::{Outcome, Step};

@@ -12,7 +12,7 @@ mod programs;
 mod requests;
 
 use oprc_tests::{Cluster, Plan, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 

@@ -1,6 +1,6 @@
 //! Generates random calls. There are few items and few values, so most concurrent calls conflict.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use super::model::{Field, Id, Item, Query, Range, Step};

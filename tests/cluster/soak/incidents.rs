@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::time::Duration;
 
 use oprc_tests::{Cluster, Party, within};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use oprc_tests::{BackgroundLoad, Class, Cluster, LoadStopped, Object, guests, unique};
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use tokio::sync::Mutex;
 
 use super::clients::{Progress, answer, paced};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use oprc_tests::{BackgroundLoad, Class, Events, Ingress, LoadStopped, brief, guests, within};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

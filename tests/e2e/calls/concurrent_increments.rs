@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use oprc_tests::{Class, Server, embedded, guests, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use oprc_tests::{Class, Server, both, embedded, guests, seed, unique};
 use oprc_types::error::Code;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use serde_json::json;
 
 both!(unknown_import);

@@ -9,7 +9,7 @@ use oprc_tests::{Class, Kind, Object, Server, both, embedded, guests, run};
 use oprc_types::error::Code;
 use oprc_types::id::slot;
 use oprc_types::limits::{ATOMIC_OBJECTS_MAX, SLOTS};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use oprc_tests::{Bank, Kind, Server, TransferKind, eventually, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::durable::atomic_methods::cross_partition_commits;
 

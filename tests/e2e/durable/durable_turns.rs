@@ -8,7 +8,7 @@ use oprc_tests::{Bank, Class, Kind, Object, Server, TransferKind, eventually, gu
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
 use oprc_types::invocation_id::temporary_key;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;

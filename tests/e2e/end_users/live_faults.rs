@@ -16,7 +16,7 @@ use oprc_tests::jwt_issuer::{AUDIENCE, ISSUER, JwtIssuer, key_set};
 use oprc_tests::{
     Class, Cli, Cluster, Object, PATIENCE, Party, Plan, eventually, guests, run, seed, write_secret,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use tokio::sync::watch;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use oprc_tests::{Class, Kind, both, embedded, guests, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 

@@ -10,7 +10,7 @@ use oprc_tests::grpc::{Grpc, call};
 use oprc_tests::{Class, Server, both, embedded, guests, seed};
 use prost::Message as _;
 use prost_types::FileDescriptorProto;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;

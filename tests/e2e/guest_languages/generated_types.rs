@@ -1,7 +1,7 @@
 //! Random types, their source in TypeScript and Python, and values of them in the JSON of
 //! `docs/reference/values.md`. Nothing here reads a schema that an SDK has derived.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::{Value, json};
@@ -179,7 +179,7 @@ impl Type {
                 json!({ "children": [] }),
                 |child, _| json!({ "children": [child, child] }),
             ),
-            Self::SetOfTexts => TEXTS.choose_multiple(rng, count).copied().collect(),
+            Self::SetOfTexts => TEXTS.sample(rng, count).copied().collect(),
             Self::Nullable(_) if count == 0 => Value::Null,
             Self::Nullable(part) => part.value(syntax, rng),
             Self::ListOrBoolean(_) if count == 0 => json!(false),
@@ -188,7 +188,7 @@ impl Type {
             }
             Self::Tuple(items) => items.iter().map(|item| item.value(syntax, rng)).collect(),
             Self::Dictionary(item) => {
-                let keys = TEXTS.choose_multiple(rng, count);
+                let keys = TEXTS.sample(rng, count);
                 keys.map(|key| (*key, item.value(syntax, rng))).collect()
             }
             Self::Pairs(item) => (0..count)
@@ -241,7 +241,7 @@ impl Type {
 impl Record {
     fn random(rng: &mut StdRng, depth: u32) -> Self {
         let count = rng.random_range(1..=3);
-        let members = MEMBERS.choose_multiple(rng, count).map(|&name| Member {
+        let members = MEMBERS.sample(rng, count).map(|&name| Member {
             name,
             is_required: rng.random_bool(0.6),
             ty: Type::part(rng, depth),

@@ -11,7 +11,7 @@ use futures::{SinkExt as _, StreamExt as _};
 use oprc_tests::{Class, Kind, PATIENCE, Reply, Server, eventually, guests, seed};
 use oprc_types::error::Code;
 use oprc_types::loose_names;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use oprc_tests::{Class, Object, Server, embedded, guests, seed};
 use oprc_types::error::Code;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use serde_json::{Value, json};
 
 embedded!(

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use oprc_tests::{Class, Http, Server, both, embedded, encode, guests, seed};
 use oprc_types::error::Code;
 use oprc_types::limits::{PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

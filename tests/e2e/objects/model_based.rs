@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use oprc_tests::{Class, Object, Reply, Server, both, embedded, guests, seed, tag};
 use oprc_types::error::Code;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_tests::{BackgroundLoad, Class, Kind, Server, guests, run, seed};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
 use crate::objects::queries::{built, find, index};

@@ -9,7 +9,7 @@ use oprc_tests::{Class, Server, both, embedded, encode, guests, seed};
 use oprc_types::error::Code;
 use oprc_types::indexes::search_terms::TERMS_MAX;
 use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::{Value, json};
@@ -170,8 +170,8 @@ impl Person {
     fn any(rng: &mut StdRng) -> Self {
         let (words, members) = (rng.random_range(0..5), rng.random_range(0..3));
         Self {
-            words: WORDS.choose_multiple(rng, words).copied().collect(),
-            members: MEMBERS.choose_multiple(rng, members).copied().collect(),
+            words: WORDS.sample(rng, words).copied().collect(),
+            members: MEMBERS.sample(rng, members).copied().collect(),
             team: rng.random_range(0..2),
             age: rng.random_range(0..6),
         }
@@ -237,7 +237,7 @@ async fn index_and_scan_agree_with_a_model(server: Server) {
 
 async fn check_any_search(class: &Class, people: &BTreeMap<String, Person>, rng: &mut StdRng) {
     let count = rng.random_range(0..3);
-    let words: Vec<_> = WORDS.choose_multiple(rng, count).collect();
+    let words: Vec<_> = WORDS.sample(rng, count).collect();
     let beginning = |(_, word): &&(_, &'static str)| &word[..rng.random_range(1..=word.len())];
     let beginnings: Vec<&str> = words.iter().map(beginning).collect();
     let mut conditions = vec![format!("name~={}", beginnings.join(" "))];

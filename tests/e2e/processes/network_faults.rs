@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use oprc_tests::{Class, Kind, LINK_LEASE, Ledger, Server, guests, run, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 
 const CLIENTS: usize = 12;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oprc_tests::{Class, Kind, Ledger, Server, guests, run, seed, unique};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 const CLIENTS: usize = 12;
 

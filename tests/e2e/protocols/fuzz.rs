@@ -19,7 +19,7 @@ use oprc_types::wire::{Op, ReadStatus, Request as Asked};
 use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use oprc_tests::{Class, Events, Kind, Server, both, brief, embedded, guests, run_on, seed};
 use oprc_types::limits::{EMITTED_BYTES_MAX, EVENT_LOG_BYTES_MAX};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -11,7 +11,7 @@ use std::mem::MaybeUninit;
 
 use libc::{c_char, c_int, c_uint, c_void, clockid_t, off_t, size_t, ssize_t, syscall, timespec};
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 
 use crate::{clock, disk};
 

@@ -2,7 +2,7 @@
 //! every order.
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::tests::{START, op, value};
 use super::*;

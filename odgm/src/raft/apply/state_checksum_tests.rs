@@ -10,7 +10,7 @@ use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::{Invoked, Tag};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rocksdb::WriteBatch;
 
 use super::*;

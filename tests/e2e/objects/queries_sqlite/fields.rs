@@ -1,7 +1,7 @@
 //! The fields and indexes of the guest `product`, and the values that the test gives the fields.
 //! There are few values, so most conditions match some objects, and most orders have ties.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::{Map, Value, json};

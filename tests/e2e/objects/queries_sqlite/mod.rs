@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use oprc_tests::{Class, Kind, Reply, Server, guests, require_program, run, run_on, seed};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
 use serde_json::{Map, Value, json};
@@ -348,7 +348,7 @@ impl Generator<'_> {
     fn some_fields(&mut self, most: usize, wanted: impl Fn(&Field) -> bool) -> Vec<&'static Field> {
         let count = self.rng.random_range(1..=most);
         let candidates = FIELDS.iter().filter(|field| wanted(field));
-        let mut fields = candidates.choose_multiple(self.rng, count);
+        let mut fields = candidates.sample(self.rng, count);
         fields.shuffle(self.rng);
         fields
     }

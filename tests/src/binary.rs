@@ -50,7 +50,7 @@ fn build_programs() -> PathBuf {
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .args(["build", "--workspace", "--bin=oprc", "--bin=oprc-bench"])
-        .args(["--locked", "--profile", &profile()])
+        .args(["--locked", "--profile", profile()])
         .arg("--message-format=json-render-diagnostics")
         .current_dir(root())
         .stderr(Stdio::inherit());
@@ -80,14 +80,19 @@ fn folder_of_executable(message: &str) -> Option<PathBuf> {
     program.parent().map(Path::to_owned)
 }
 
-/// The Cargo profile of this test, from a path such as `target/release/deps/e2e-0123`.
-fn profile() -> String {
-    let test = env::current_exe().expect("a running program has a path");
-    let folder = test.iter().nth_back(2).and_then(OsStr::to_str);
-    match folder.expect("tests run from <profile>/deps") {
-        "debug" => "dev".to_owned(),
-        other => other.to_owned(),
+/// The Cargo profile of this test.
+fn profile() -> &'static str {
+    let folder = profile_dir().file_name().and_then(OsStr::to_str);
+    match folder.expect("the folder of a profile has a name") {
+        "debug" => "dev",
+        other => other,
     }
+}
+
+/// The folder in which Cargo has built this test, such as `target/release`.
+pub(crate) fn profile_dir() -> &'static Path {
+    let profile_dir = Path::new(env!("OUT_DIR")).ancestors().nth(4);
+    profile_dir.expect("OUT_DIR is <profile>/build/<package>/<hash>/out")
 }
 
 /// `program` as a user would run it: without the variables that Cargo and the test runner set for

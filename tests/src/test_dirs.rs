@@ -104,13 +104,7 @@ impl Place {
 
 /// In the build directory, because others may clean the system's temporary directory at any time.
 fn all() -> PathBuf {
-    let test = std::env::current_exe().expect("a running program has a path");
-    // target/release/deps/e2e-0123 -> target/tmp
-    let target = test
-        .ancestors()
-        .nth(3)
-        .expect("tests run from target/<profile>/deps");
-    let all = target.join("tmp");
+    let all = crate::binary::profile_dir().with_file_name("tmp");
     fs::create_dir_all(&all).expect("the target directory is writable");
     all
 }

@@ -30,7 +30,7 @@ jobs:
   plain-cargo:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     timeout-minutes: 120
     env:
@@ -59,7 +59,7 @@ jobs:
     timeout-minutes: 120
     env:
       CARGO_INCREMENTAL: "0"
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     defaults:
       run:
         shell: /bin/bash -eo pipefail {0}
@@ -100,7 +100,7 @@ jobs:
     runs-on: ubuntu-24.04
     # Tests create network and user namespaces, which an ordinary container forbids.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged
     timeout-minutes: 180
     steps:
@@ -111,7 +111,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       # The scripts install some of their tools with it.
       - uses: mamba-org/setup-micromamba@v2
         with:

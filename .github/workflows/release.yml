@@ -29,7 +29,7 @@ jobs:
           - { processor: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     # The binary needs the C and C++ libraries of the system that builds it, or newer ones.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
@@ -40,7 +40,7 @@ jobs:
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Prepare the container
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -87,7 +87,7 @@ jobs:
       - name: Check the commands of the install page with podman
         env:
           OPRC_BINARY: target/dist/oprc
-          RUSTUP_TOOLCHAIN: "1.95"
+          RUSTUP_TOOLCHAIN: "1.100"
         run: |
           rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target wasm32-wasip2
           chmod +x "$OPRC_BINARY"

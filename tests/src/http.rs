@@ -308,10 +308,10 @@ impl Call {
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
         if let Some(authorization) = self.http.authorization().filter(|_| !shows) {
-            request = request.header("authorization", authorization);
+            request = request.header("authorization", authorization.as_bytes());
         }
         for (name, value) in &self.headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         let request = request
             .body(Full::new(self.body))

@@ -63,7 +63,7 @@ pub(super) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>> {
             "{origin} has no valid token; expected oprc_<16 digits>_<64 digits> or a JWT"
         )));
     }
-    let value = HeaderValue::try_from(format!("Bearer {text}"));
+    let value = HeaderValue::from_bytes(format!("Bearer {text}").as_bytes());
     let mut value = value.map_err(|_| Failure::usage("the token has invalid characters"))?;
     value.set_sensitive(true);
     Ok(Some(value))

@@ -131,7 +131,7 @@ impl Request<'_> {
     /// Adds a header if it has a value.
     pub(crate) fn header(mut self, name: &str, value: Option<impl ToString>) -> Self {
         if let Some(value) = value {
-            self.builder = self.builder.header(name, value.to_string());
+            self.builder = self.builder.header(name, value.to_string().as_bytes());
         }
         self
     }

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use tower::{Layer, Service, service_fn};
-use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
+use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer, Vary, preflight_request_headers};
 
 use crate::config::cors_origins::CorsOrigins;
 use crate::error::{ApiError, Result};
@@ -54,6 +54,8 @@ pub(super) fn rules(origins: &CorsOrigins) -> Option<CorsLayer> {
             HeaderName::from_static("idempotency-replayed"),
             HeaderName::from_static("preference-applied"),
         ])
+        // These headers decide whether the rules or a class answer OPTIONS: see `is_plain_options`.
+        .vary(Vary::list(preflight_request_headers()))
         .max_age(PREFLIGHT_MAX_AGE);
     Some(layer)
 }

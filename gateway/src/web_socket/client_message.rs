@@ -301,7 +301,7 @@ impl ClientRequest {
 
 /// The value of the header `Authorization` for a token.
 fn authorization(token: &str) -> Result<HeaderValue> {
-    let mut value = HeaderValue::try_from(format!("Bearer {token}"))
+    let mut value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes())
         .map_err(|_| ApiError::invalid("the token has control characters"))?;
     value.set_sensitive(true);
     Ok(value)

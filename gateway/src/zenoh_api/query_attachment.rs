@@ -112,7 +112,8 @@ impl QueryAttachment {
         }
         if let Some(media_type) = media_type(encoding) {
             // an encoding that cannot be a header value is rejected as an unknown media type
-            let value = HeaderValue::from_str(media_type).unwrap_or(HeaderValue::from_static("?"));
+            let value = HeaderValue::from_bytes(media_type.as_bytes())
+                .unwrap_or(HeaderValue::from_static("?"));
             headers.insert(CONTENT_TYPE, value);
         }
 

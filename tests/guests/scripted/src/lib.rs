@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use exports::test::scripted::scripts::{Guest, Json};
 use oprc::odgm::fields;
 use oprc::odgm::messages::{self, Due, Options};
 use oprc::odgm::objects::{self, Condition, Error, ObjectRef, Operator, Query};

@@ -1,5 +1,6 @@
 //! The class of the serializability test. `wit/world.wit` describes each function.
 
+use exports::test::shelf::items::{CountStep, FindStep, Guest, ListStep, Range, Step, Stop};
 use oprc::odgm::objects::{self, Condition, Error, ObjectRef, Operator, Query};
 use oprc::odgm::{context, fields};
 

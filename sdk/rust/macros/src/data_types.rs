@@ -163,6 +163,6 @@ pub(crate) fn impls_of<'i>(name: &Ident, items: &'i [SourceItem]) -> Vec<&'i Ite
 }
 
 pub(crate) fn implements(block: &ItemImpl, name: &str) -> bool {
-    let last = block.trait_.as_ref().and_then(|it| it.1.segments.last());
+    let last = block.trait_.as_ref().and_then(|it| it.0.segments.last());
     last.is_some_and(|it| it.ident == name)
 }

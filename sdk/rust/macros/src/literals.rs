@@ -198,7 +198,7 @@ impl<'i> Source<'i> {
         }
         let is_generic = |it: &Ident| it == "Default" || it == "Lazy" || it == "Box";
         let is_plain = owner.as_ref().and_then(plain_type).is_some();
-        let arguments = call.args.iter().map(|it| self.of_value(it, None));
+        let mut arguments = call.args.iter().map(|it| self.of_value(it, None));
         match owner {
             Some(owner) if name == "default" && is_generic(&owner) => {
                 ty.map_or(Origin::Unknown, |ty| self.of_default(ty))
@@ -208,7 +208,7 @@ impl<'i> Source<'i> {
             }
             _ if name == "new" && call.args.is_empty() => Origin::Unknown,
             Some(owner) if owner == "String" && name == "from" => {
-                arguments.last().unwrap_or(Origin::Computed)
+                arguments.next_back().unwrap_or(Origin::Computed)
             }
             _ if is_plain || is_capitalized(&name) || name == "from" => Origin::of_parts(arguments),
             _ => Origin::Computed,

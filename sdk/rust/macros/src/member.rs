@@ -7,7 +7,7 @@ use syn::spanned::Spanned as _;
 use syn::{Attribute, Error, FnArg, Ident, Pat, PatType, Result, ReturnType, Signature, Type};
 
 use crate::marks::{conditions, doc_text, take_mark};
-use crate::types::{answer_of, arguments_of, check_owned, referent, without_self};
+use crate::types::{Borrow, answer_of, arguments_of, check_owned, referent, without_self};
 
 /// How a member gets its object.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -133,10 +133,10 @@ fn is_flow(ty: &Type) -> bool {
 
 fn kind_of(signature: &Signature) -> Result<Kind> {
     Ok(match signature.inputs.first() {
-        Some(FnArg::Receiver(receiver)) => match &*receiver.ty {
-            Type::Reference(reference) if reference.mutability.is_some() => Kind::Method,
-            Type::Reference(_) => Kind::ReadOnly,
-            _ => {
+        Some(FnArg::Receiver(receiver)) => match Borrow::of_receiver(receiver) {
+            Some(Borrow::Mutable) => Kind::Method,
+            Some(Borrow::Shared) => Kind::ReadOnly,
+            None => {
                 let message = "the object outlives the call; take `&mut self`, or `&self` to read";
                 return Err(Error::new_spanned(receiver, message));
             }

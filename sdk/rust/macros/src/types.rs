@@ -5,7 +5,7 @@ use quote::{quote, quote_spanned};
 use syn::spanned::Spanned as _;
 use syn::visit::{self, Visit};
 use syn::visit_mut::VisitMut;
-use syn::{Error, GenericArgument, Ident, PathArguments, Result, Type};
+use syn::{Error, GenericArgument, Ident, PathArguments, Receiver, ReceiverKind, Result, Type};
 
 /// Returns the type arguments of `ty` if it has this name, such as `[u8]` for `Option<u8>`.
 pub(crate) fn arguments_of<'t>(ty: &'t Type, name: &str) -> Option<Vec<&'t Type>> {
@@ -31,6 +31,34 @@ pub(crate) fn referent(ty: &Type) -> Option<&Type> {
         Type::Group(group) => referent(&group.elem),
         Type::Reference(reference) if reference.mutability.is_none() => Some(&reference.elem),
         _ => None,
+    }
+}
+
+/// How a function borrows a parameter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Borrow {
+    Shared,
+    Mutable,
+}
+
+impl Borrow {
+    /// Returns `None` if the type is no reference.
+    pub(crate) fn of_type(ty: &Type) -> Option<Self> {
+        match ty {
+            Type::Reference(reference) if reference.mutability.is_some() => Some(Self::Mutable),
+            Type::Reference(_) => Some(Self::Shared),
+            _ => None,
+        }
+    }
+
+    /// Reads both `&mut self` and `self: &mut Self`. Returns `None` if `self` is no reference.
+    pub(crate) fn of_receiver(receiver: &Receiver) -> Option<Self> {
+        match &receiver.kind {
+            ReceiverKind::Reference(_, _, Some(_)) => Some(Self::Mutable),
+            ReceiverKind::Reference(_, _, None) => Some(Self::Shared),
+            ReceiverKind::Typed(_, ty) => Self::of_type(ty),
+            _ => None,
+        }
     }
 }
 

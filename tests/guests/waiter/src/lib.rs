@@ -108,7 +108,7 @@ impl Guest for Waiter {
         fields::set("count", b"-1");
         match how.as_str() {
             "spin" => spin().await,
-            "spin-after-return" => spawn_local(spin()),
+            "spin-after-return" => drop(spawn_local(spin())),
             "yield" => yield_for_ever().await,
             "sleep" => monotonic_clock::wait_for(u64::MAX).await,
             "deadlock" => {

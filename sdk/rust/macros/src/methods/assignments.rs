@@ -3,7 +3,9 @@
 
 use syn::ext::IdentExt as _;
 use syn::visit_mut::{self, VisitMut};
-use syn::{Expr, ExprAssign, ImplItem, Item, ItemImpl, Member, Type, parse_quote};
+use syn::{Expr, ExprAssign, ImplItem, Item, ItemImpl, Member, parse_quote};
+
+use crate::types::Borrow;
 
 /// Rewrites the assignments in the functions that take `&mut self`.
 pub(super) fn observe(block: &mut ItemImpl) {
@@ -11,7 +13,7 @@ pub(super) fn observe(block: &mut ItemImpl) {
         if let ImplItem::Fn(function) = item
             && function.sig.constness.is_none()
             && let Some(receiver) = function.sig.receiver()
-            && matches!(&*receiver.ty, Type::Reference(ty) if ty.mutability.is_some())
+            && Borrow::of_receiver(receiver) == Some(Borrow::Mutable)
         {
             Assignments.visit_block_mut(&mut function.block);
         }

@@ -10,7 +10,7 @@ use syn::{
 use crate::marks::{Marks, conditions, public_options, state_version};
 use crate::member::{Kind, Member};
 use crate::stubs::helper_method;
-use crate::types::{arguments_of, read_as};
+use crate::types::{Borrow, arguments_of, read_as};
 
 /// The functions of a class.
 #[derive(Default)]
@@ -90,9 +90,7 @@ impl Class {
         marks.allow(&[], "the rule of a class, which only the host calls")?;
 
         let signature = &function.sig;
-        let only_reads = signature
-            .receiver()
-            .is_some_and(|it| it.mutability.is_none());
+        let only_reads = signature.receiver().and_then(Borrow::of_receiver) == Some(Borrow::Shared);
         if only_reads && signature.inputs.len() == 3 {
             self.authorize = Some(signature.ident.clone());
             self.has_optional_user = matches!(

@@ -13,12 +13,12 @@ use syn::spanned::Spanned as _;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
     Expr, ExprClosure, ExprMethodCall, FnArg, Ident, ImplItem, Item, ItemImpl, Local, Macro, Pat,
-    ReturnType, Signature, Token, TraitItem, Type, parse_quote, parse_quote_spanned,
+    ReceiverKind, ReturnType, Signature, Token, TraitItem, Type, parse_quote, parse_quote_spanned,
 };
 
 use crate::crate_source::SourceItem;
 use crate::row::Row;
-use crate::types::find_name;
+use crate::types::{Borrow, find_name};
 
 /// The functions of the trait `Class` whose proxies wait for a call.
 const PROXIES: [&str; 6] = [
@@ -46,7 +46,10 @@ pub(super) fn lend_state(class: &Ident, block: &mut ItemImpl, items: &[SourceIte
             && function.sig.constness.is_none()
         {
             let is_atomic = function.attrs.iter().any(|it| it.path().is_ident("atomic"));
-            let receiver = function.sig.receiver().filter(|it| it.reference.is_some());
+            let receiver = function
+                .sig
+                .receiver()
+                .filter(|it| matches!(it.kind, ReceiverKind::Reference(..)));
             let mut loans = Loans {
                 class,
                 readers: &readers,
@@ -97,11 +100,11 @@ impl Function {
         let mut calls = BTreeSet::new();
         collect_calls(body, &mut calls);
         let borrows_mutably = signature.inputs.iter().any(|input| {
-            let ty = match input {
-                FnArg::Receiver(receiver) => &receiver.ty,
-                FnArg::Typed(typed) => &typed.ty,
+            let borrow = match input {
+                FnArg::Receiver(receiver) => Borrow::of_receiver(receiver),
+                FnArg::Typed(typed) => Borrow::of_type(&typed.ty),
             };
-            matches!(&**ty, Type::Reference(it) if it.mutability.is_some())
+            borrow == Some(Borrow::Mutable)
         });
         let is_query = |name: &str| matches!(name, "Query" | "Groups" | "Object");
         let returns_query = matches!(&signature.output,

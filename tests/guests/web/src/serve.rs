@@ -114,6 +114,7 @@ pub fn serve(request: IncomingRequest, answer: ResponseOutparam) {
         ["silent"] => drop(answer),
         ["gives-up"] => ResponseOutparam::set(answer, Err(ErrorCode::LoopDetected)),
         ["unfinished"] => unfinished(answer),
+        ["careless"] => careless(request, answer),
         _ => respond(answer, 404, &[], format!("nothing at {path}").as_bytes()),
     }
 }
@@ -215,6 +216,19 @@ fn unfinished(answer: ResponseOutparam) {
     let _ = stream.blocking_write_and_flush(b"half");
     drop(stream);
     drop(body);
+}
+
+/// Drops the request before its headers, and neither finishes nor drops the body of the response.
+fn careless(request: IncomingRequest, answer: ResponseOutparam) {
+    let headers = request.headers();
+    drop(request);
+    let response = OutgoingResponse::new(Fields::new());
+    let body = response.body().unwrap();
+    ResponseOutparam::set(answer, Ok(response));
+    let stream = body.write().unwrap();
+    let class = headers.get("oprc-class").concat();
+    stream.blocking_write_and_flush(&class).unwrap();
+    std::mem::forget((stream, body));
 }
 
 fn respond(answer: ResponseOutparam, status: u16, fields: &[(String, String)], bytes: &[u8]) {

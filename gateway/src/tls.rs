@@ -10,7 +10,6 @@ use axum_server::tls_rustls::RustlsConfig;
 use oprc_telemetry::metrics::Counter;
 use oprc_tls::ChainLimit;
 use parking_lot::Mutex;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -149,7 +148,7 @@ impl TlsContent {
 
     fn server_config(&self, files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
         let config_error = |error: &dyn std::error::Error| TlsError::Config(error.to_string());
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(oprc_tls::crypto_provider());
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|error| config_error(&error))?;

@@ -147,7 +147,6 @@ mod tests {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
     use tokio_rustls::rustls::RootCertStore;
     use tokio_rustls::rustls::client::WebPkiServerVerifier;
-    use tokio_rustls::rustls::crypto::ring::default_provider;
     use tokio_rustls::rustls::server::WebPkiClientVerifier;
 
     use super::*;
@@ -179,7 +178,7 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add(root).unwrap();
         let roots = Arc::new(roots);
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let servers = ChainLimit::new(servers.build().unwrap());
         let clients = WebPkiClientVerifier::builder_with_provider(roots, provider);

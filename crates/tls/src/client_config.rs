@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
 
-use crate::ChainLimit;
+use crate::{ChainLimit, crypto_provider};
 
 /// Returns the settings for HTTP/1.1, with a [`ChainLimit`]. Trusted are the system's root
 /// certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Blocks on the file system.
@@ -14,7 +13,7 @@ use crate::ChainLimit;
 /// # Errors
 /// If there are no root certificates.
 pub fn https_client_config() -> Result<ClientConfig, Error> {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto_provider());
     let verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(load_roots()), provider.clone())
             .build()

@@ -57,7 +57,7 @@ impl ClientOptions {
     /// # Errors
     /// Which option is malformed, in words.
     pub fn into_config(self) -> Result<ClientConfig, String> {
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let verifier = self.verifier(provider.signature_verification_algorithms)?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -221,7 +221,7 @@ mod tests {
             identity: None,
             protocols: Vec::new(),
         };
-        let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms;
         let verifier = options.verifier(algorithms).unwrap();
         let name = ServerName::try_from(name).unwrap();
         verifier

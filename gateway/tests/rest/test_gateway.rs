@@ -73,7 +73,7 @@ pub(crate) async fn serve(config: GatewayConfig, mesh: Mesh, host: Arc<FakeHost>
     let stop = CancellationToken::new();
     let done = tokio::spawn(gateway.run(stop.clone().cancelled_owned()));
     // fails if another test has installed it
-    drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
+    drop(oprc_tls::crypto_provider().install_default());
     let client = Client::builder().no_proxy().build().unwrap();
     TestGateway {
         address,

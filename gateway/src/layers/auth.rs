@@ -66,7 +66,7 @@ pub(super) async fn identify(
             state.visitor(client)
         }
         _ => {
-            let path = Some(parts.uri.path()).filter(|_| !operation.is_web_socket);
+            let path = (!operation.is_web_socket).then(|| parts.uri.path());
             state.authenticate_at(path, &credentials, client).await?
         }
     };

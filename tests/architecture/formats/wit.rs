@@ -81,7 +81,7 @@ impl Reader<'_> {
             name,
             version,
         } = &self.package.name;
-        let track = PackageName::version_compat_track_string(version.as_ref().unwrap());
+        let (track, _) = PackageName::version_compat_track_string(version.as_ref().unwrap());
         let name = format!(
             "{namespace}:{name}@{track}/{owner}.{}",
             item.replace('.', "/")

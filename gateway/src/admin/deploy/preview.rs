@@ -147,7 +147,7 @@ fn settings(class: &Class) -> Settings {
     let is_prefix = settings.colocate() == Colocation::Prefix;
     let pauses = settings.on_stuck() == StuckTurnPolicy::Hold;
     let is_reused = settings.instances() == InstancePolicy::Reused;
-    let number = |number: u32| Some(number.to_string()).filter(|_| number > 0);
+    let number = |number: u32| (number > 0).then(|| number.to_string());
     // the marks of private methods, and of those of a generic handler
     let unlisted = |names: &[String]| {
         let is_listed = |name: &String| class.described_methods().any(|it| it.name == *name);

@@ -36,10 +36,7 @@ pub(super) fn read(read: &ReadAuditLog) -> AuditPage {
         ..AuditRecord::default()
     };
     AuditPage {
-        items: Some(record)
-            .filter(|_| position % 2 == 1)
-            .into_iter()
-            .collect(),
+        items: (position % 2 == 1).then_some(record).into_iter().collect(),
         position,
         more,
     }

@@ -60,7 +60,7 @@ fn mcp_handlers() -> Vec<String> {
     let mut handlers = Vec::new();
     for item in items("mcp/server.rs") {
         if let Item::Impl(item) = item
-            && let Some((_, name, _)) = &item.trait_
+            && let Some((name, _)) = &item.trait_
             && name.is_ident("ServerHandler")
         {
             handlers.extend(item.items.iter().filter_map(|member| match member {

@@ -31,4 +31,21 @@ impl Order {
     }
 }
 
+#[oprc::class]
+#[derive(Default)]
+struct Door {
+    knocks: u64,
+}
+
+#[oprc::methods]
+impl Door {
+    pub fn knock(&mut self) {
+        self.knocks += 1;
+    }
+
+    fn authorize(&mut self, _user: &oprc::User, _method: DoorMethod) -> bool {
+        true
+    }
+}
+
 fn main() {}

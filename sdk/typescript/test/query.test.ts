@@ -246,7 +246,7 @@ test("a malformed query does not reach the host", () => {
     [{ where: { title: undefined } }, /title is undefined/],
     [{ where: { title: { search: undefined } } }, /pass a text/],
     [{ where: { title: {} } }, /title is empty/],
-    [{ where: { owner: { name: "ann" } } }, /owner#\/name/],
+    [{ where: { owner: { name: "ann" } } }, /"owner#\/NAME"/],
     [{ where: ["title=a"] }, /write an object/],
     [{ order: { title: "down" } }, /"asc" or "desc"/],
     [{ title: "a" }, /no option title/],

@@ -1,4 +1,4 @@
-import type { UIMessage } from "ai";
+import type { ChatMessage } from "oprc-client/ai";
 import {
   type Access,
   config,
@@ -135,12 +135,12 @@ export class Board {
   }
 
   /** @public */
-  summarize(messages: UIMessage[]): void {
+  summarize(messages: ChatMessage[]): void {
     task(Board.writeSummary)(this.view().cards, messages);
   }
 
   /** A task: it runs beside the board, and the user who has started it gets its output. */
-  static async writeSummary(cards: Card[], messages: UIMessage[]): Promise<void> {
+  static async writeSummary(cards: Card[], messages: ChatMessage[]): Promise<void> {
     for await (const chunk of await answer(cards, messages)) emit("ui", chunk);
   }
 

@@ -1,5 +1,5 @@
 import { createOpenAICompatible } from "@ai-sdk/openai-compatible";
-import { convertToModelMessages, streamText, type UIMessage } from "ai";
+import { convertToModelMessages, streamText, toUIMessageStream, type UIMessage } from "ai";
 import { config } from "oprc-sdk";
 
 import type { Card } from "./card";
@@ -12,11 +12,11 @@ export async function answer(cards: Card[], messages: UIMessage[]) {
     apiKey: config("MODEL_KEY"),
   });
   const lines = cards.map(({ column, title }) => `${column}: ${title}`);
-  const result = streamText({
+  const { stream } = streamText({
     model: provider(config("MODEL")!),
-    system: ["Answer briefly about the kanban board with these cards.", ...lines].join("\n"),
+    instructions: ["Answer briefly about the kanban board with these cards.", ...lines].join("\n"),
     messages: await convertToModelMessages(messages),
   });
   // The provider's own message can show a part of the API key.
-  return result.toUIMessageStream({ onError: () => "The model did not answer." });
+  return toUIMessageStream({ stream, onError: () => "The model did not answer." });
 }

@@ -17,6 +17,22 @@ import { onAbort } from "./waits.js";
 
 const TOPIC = "ui";
 
+/** The part of a message that begins a step. */
+interface StepStart {
+  type: "step-start";
+  // oxlint-disable-next-line typescript/no-explicit-any -- assignable to and from `UIMessage`
+  runningToolResults?: any[];
+  lateToolCallIds?: string[];
+}
+
+/**
+ * A `UIMessage` as the parameter of a method. It has the same members, but leaves the results of
+ * running tools untyped: their type in the AI SDK includes `URL`, which a call cannot pass.
+ */
+export type ChatMessage<M extends UIMessage = UIMessage> = Omit<M, "parts"> & {
+  parts: (Exclude<M["parts"][number], { type: "step-start" }> | StepStart)[];
+};
+
 interface Answer {
   call: Call;
   /** The same for all attempts, because a resumed chat replaces only the message with this id. */

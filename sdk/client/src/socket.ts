@@ -26,7 +26,7 @@ export function checkSize(request: object): void {
   });
 }
 
-/** Node.js 20 has no `WebSocket`, and that of later versions always keeps the process running. */
+/** Node.js gets the package `ws`, because its own `WebSocket` always keeps the process running. */
 async function createWebSocket({ url, token }: Endpoint): Promise<WebSocket> {
   const address = `${url.replace(/^http/, "ws")}/api/v1/ws`;
   const protocols = token ? ["oprc.v1", `oprc.bearer.${token}`] : ["oprc.v1"];

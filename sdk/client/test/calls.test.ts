@@ -172,7 +172,8 @@ test("Node.js runs while something is pending, and ends with an open socket", as
     await app.Room("a").post("x");
     const stop = subscribe(app.Room("a").view, [], { onData: (data) => stop(console.log(data)) });
     process.once("beforeExit", () => console.log(status(app)));`;
-  const options = ["--import=tsx", "--input-type=module", "--eval", program];
+  const sources = new URL("../../../tests/sdks/typescript/sources.mjs", import.meta.url);
+  const options = [`--import=${sources}`, "--input-type=module", "--eval", program];
   const ended = promisify(execFile)(process.execPath, options);
   (await gateway.next("call")).reply({ result: null });
   (await gateway.next("live")).event("result", { result: "seen" });

@@ -62,4 +62,4 @@ connect(session).on("error", end).on("close", end).resume();
 
 rmSync(path, { force: true });
 await once(createServer(serve).listen(path), "listening");
-process.disconnect();
+process.disconnect!();

@@ -1,8 +1,8 @@
-// The TypeScript compiler as a library. TypeScript 7 has no stable interface for tools yet, so this
-// is TypeScript 6.
+// The TypeScript compiler as a library. This is TypeScript 6: version 7 has a different API, which
+// talks to the native compiler in another process.
 //
 // V8 needs longer to compile its 9 MB than to run them on a small project, so the compiled code is
-// cached. Node.js has `module.enableCompileCache` for this only from version 22.
+// cached. With `module.enableCompileCache` instead, the compiler needs a sixth more processor time.
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";

@@ -1,5 +1,8 @@
 // Selects the parts of `Intl` and the locales for a bundle. They come from FormatJS, and all of
 // them would not fit into a component.
+//
+// The packages of FormatJS pin each other, and stay with intl-locale 5.6.0. Its version 5.6.2 lists
+// other time zones, which would change what the replay of a waiting workflow sees.
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 

@@ -13,21 +13,15 @@ let decoder: { decode(bytes: Uint8Array): string } | undefined;
 export const toText = (bytes: Uint8Array): string =>
   (decoder ??= new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })).decode(bytes);
 
-// QuickJS has the native functions; Node.js 20, which runs unit tests, has only `Buffer`.
-export const toBase64 = (bytes: Uint8Array): string =>
-  bytes.toBase64?.() ?? Buffer.from(bytes).toString("base64");
-export const fromBase64 = (text: string): Uint8Array<ArrayBuffer> =>
-  Uint8Array.fromBase64?.(text) ?? new Uint8Array(Buffer.from(text, "base64"));
-
-const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
+export const toBase64 = (bytes: Uint8Array): string => bytes.toBase64();
+export const fromBase64 = (text: string): Uint8Array<ArrayBuffer> => Uint8Array.fromBase64(text);
 
 /** Whether a text is base64 with padding, and nothing else. */
 export function isBase64(text: string): boolean {
   if (text.length % 4 !== 0) return false;
-  if (!Uint8Array.fromBase64) return BASE64.test(text);
 
-  // In QuickJS, the expression takes 40 times as long as decoding. That skips white space, which
-  // shows in the length.
+  // In QuickJS, a regular expression takes 40 times as long as decoding. Decoding skips white
+  // space, which shows in the length.
   const padding = text.endsWith("==") ? 2 : Number(text.endsWith("="));
   try {
     return Uint8Array.fromBase64(text).length === (text.length / 4) * 3 - padding;

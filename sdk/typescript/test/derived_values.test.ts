@@ -6,11 +6,7 @@ import { withDigest } from "../bin/step_digest.js";
 import { randomFraction, randomUuid } from "../src/runtime/random.js";
 import { encodeStepValue } from "../src/step_values.js";
 
-/** Older versions of Node.js lack `toHex`. */
-function countingBytes(length: number): Uint8Array {
-  const bytes = Uint8Array.from({ length }, (_, at) => at * 17);
-  return Object.assign(bytes, { toHex: () => Buffer.from(bytes).toString("hex") });
-}
+const countingBytes = (length: number) => Uint8Array.from({ length }, (_, at) => at * 17);
 
 test("random values never change", () => {
   const fraction = randomFraction(() => 0x0123_4567_89ab_cdefn);

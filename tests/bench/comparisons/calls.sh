@@ -79,12 +79,6 @@ compare_objects() {
 # Rivet works in the background after its turn, so it has a comparison of its own.
 compare_rivet() {
   installed rivet-engine || return 0
-  local node_version
-  node_version=$(version node)
-  if [[ ${node_version%%.*} -lt 22 ]]; then
-    say "Rivet needs Node.js 22 or newer: left out"
-    return 0
-  fi
 
   for_each_build start_objects
   start_peer rivet rivet-engine

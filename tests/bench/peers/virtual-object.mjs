@@ -2,13 +2,6 @@
 
 import * as restate from "@restatedev/restate-sdk";
 
-// The SDK needs this function, which Node has from version 22 on.
-Promise.withResolvers ??= () => {
-  const result = {};
-  result.promise = new Promise((resolve, reject) => Object.assign(result, { resolve, reject }));
-  return result;
-};
-
 const counter = restate.object({
   name: "Counter",
   handlers: {

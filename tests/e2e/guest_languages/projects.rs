@@ -10,8 +10,8 @@ use bytes::Bytes;
 use oprc_tests::guests::{self, Project};
 use oprc_tests::{Databases, copy, free_port, oprc, require_program, root};
 
-pub(super) const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
-                                  process.exit(major > 20 || (major === 20 && minor >= 19) ? 0 : 1)";
+pub(super) const NODE_VERSION_CHECK: &str =
+    "process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)";
 pub(super) const PYTHON_VERSION_CHECK: &str = "import ensurepip, tomllib";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -100,8 +100,6 @@ const operations = {
   async subtleKey({ format, key, algorithm, extractable, usages, exportFormat }) {
     const imported = await subtle.importKey(format, key, algorithm, extractable, usages);
     const exported = await subtle.exportKey(exportFormat, imported);
-    // Versions of Node.js differ in this member.
-    if (exported.crv === "Ed25519") delete exported.alg;
     return [imported.type, imported.algorithm, imported.usages, exported];
   },
 

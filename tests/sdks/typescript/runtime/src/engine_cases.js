@@ -91,9 +91,12 @@ export const engineCases = {
     const gzip = new zlib.Gzip({ level: zlib.constants.Z_BEST_SPEED });
     gzip.write("flushed");
     await new Promise((resolve) => gzip.flush(resolve));
+    // Node.js returns one chunk at a time.
+    const chunks = [];
+    while (gzip.readableLength > 0) chunks.push(gzip.read());
     const members = Buffer.concat([zlib.gzipSync("one"), zlib.gzipSync("two")]);
     return [
-      `${zlib.gunzipSync(gzip.read(), { finishFlush: zlib.constants.Z_SYNC_FLUSH })}`,
+      `${zlib.gunzipSync(Buffer.concat(chunks), { finishFlush: zlib.constants.Z_SYNC_FLUSH })}`,
       `${zlib.gunzipSync(members)}`,
       [gzip.bytesWritten, zlib.crc32("ü"), zlib.crc32(Uint8Array.of(1, 255), zlib.crc32("a"))],
       thrownBy(() => zlib.gzipSync("", { level: 10 })).split(":")[0],

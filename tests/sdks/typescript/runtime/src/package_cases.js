@@ -169,9 +169,7 @@ export const cases = {
     return parts;
   },
   async "@supabase/supabase-js"(api) {
-    // Node.js 20 has no global WebSocket
-    const realtime = process.versions.node ? { transport: WebSocket } : {};
-    const client = createClient(api, "key", { auth: { persistSession: false }, realtime });
+    const client = createClient(api, "key", { auth: { persistSession: false } });
     const { data } = await client.from("users").select("name").eq("id", 1).throwOnError();
     return data;
   },

@@ -96,7 +96,7 @@ export default class Cases {
     return JSON.stringify(await engineCases[name](JSON.parse(input)));
   }
 
-  /** What Node.js 20 cannot be compared with. */
+  /** What Node.js cannot be compared with. */
   others(): string[] {
     return [
       process.env.GREETING,

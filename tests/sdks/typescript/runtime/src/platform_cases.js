@@ -74,6 +74,7 @@ export const cases = {
   },
   url: () => [
     new URL("../ä b?x=1+2#h", "https://BÜCHER.example:443/a/b/"),
+    ["http", "other"].map((scheme) => new URL(`${scheme}://a/?ü😀\ud800 "'<>%41\x7f\x01{`)),
     URL.canParse("a"),
     `${new URLSearchParams({ a: "ü &" })}`,
   ],

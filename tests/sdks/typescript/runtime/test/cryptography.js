@@ -392,10 +392,8 @@ export function testCryptography(server) {
       const report = pack({ seed, ours, theirs, input });
       assert.deepEqual(ours.value, theirs.value, report);
 
-      // Node.js 20 misspells this name when a key is not extractable.
-      const name = theirs.error?.replace("InvalidAccessException", "InvalidAccessError");
       // The standard names the errors of `subtle`. Many codes of Node.js are those of OpenSSL.
-      if (operation.startsWith("subtle")) assert.equal(ours.error, name, report);
+      if (operation.startsWith("subtle")) assert.equal(ours.error, theirs.error, report);
       else if (theirs.error) assert.ok(ours.code, report);
     }
     return actual.map(({ value }) => value);

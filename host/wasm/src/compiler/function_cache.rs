@@ -135,7 +135,10 @@ fn checksum(key: &[u8], value: &[u8]) -> [u8; HASH_BYTES] {
 /// The largest code section among the core modules of a component.
 fn largest_code(component: &[u8]) -> Option<&[u8]> {
     let code = |payload| match payload {
-        Ok(Payload::CodeSectionStart { range, .. }) => component.get(range),
+        Ok(Payload::CodeSectionStart {
+            unchecked_range: range,
+            ..
+        }) => component.get(range.start as usize..range.end as usize),
         _ => None,
     };
     let sections = Parser::new(0).parse_all(component).filter_map(code);

@@ -30,7 +30,7 @@ fn without_instructions(component: &[u8]) -> wasmtime::Result<Vec<u8>> {
             // The first zero declares no locals, and the others are the instruction `unreachable`.
             // The last byte is the instruction `end`.
             let bytes = body.range();
-            copy[bytes.start..bytes.end - 1].fill(0);
+            copy[bytes.start as usize..bytes.end as usize - 1].fill(0);
         }
     }
     Ok(copy)

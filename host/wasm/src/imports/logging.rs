@@ -65,7 +65,7 @@ fn line(level: Level, context: &str, message: &str) -> Vec<u8> {
     let space = if context.is_empty() { "" } else { " " };
     let parts = [level, space, context, ": ", message];
     let text = parts.into_iter().flat_map(str::bytes);
-    text.take(MESSAGE_BYTES_MAX).chain([b'\n']).collect()
+    text.take(MESSAGE_BYTES_MAX).chain(*b"\n").collect()
 }
 
 #[cfg(test)]

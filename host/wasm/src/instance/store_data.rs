@@ -156,6 +156,9 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     let mut store = Store::new(engine, data);
     store.limiter(|data| &mut data.memory);
     store.set_max_component_handles(HANDLES_MAX);
+    // The engine's allocator bounds the stacks. A deployed component may need more than the
+    // store's default of 64.
+    store.set_max_fibers(u32::MAX);
     if let Some(items) = store.concurrent_resource_table() {
         items.set_max_capacity(ASYNC_ITEMS_MAX);
     }
@@ -301,17 +304,17 @@ impl StoreData {
     /// Standard libraries never close their standard streams, so those may remain. All other
     /// streams come from HTTP or sockets. A driver keeps its connections and addresses, which are
     /// valid for one run, so an instance that has used sockets is not reused.
-    pub(crate) fn is_reusable(&mut self) -> bool {
+    pub(crate) fn is_reusable(&self) -> bool {
         let resources_max = if self.http.is_some() {
             0
         } else {
             KEPT_RESOURCES_MAX
         };
-        let has_only_standard_streams =
-            self.table.iter_mut().enumerate().all(|(index, resource)| {
-                let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
-                index < resources_max && (is_stream || resource.is::<DynPollable>())
-            });
+        let has_only_standard_streams = self.table.iter().enumerate().all(|(index, (_, entry))| {
+            let resource = entry.entry();
+            let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
+            index < resources_max && (is_stream || resource.is::<DynPollable>())
+        });
         has_only_standard_streams && self.sockets.is_none() && self.memory.has_capacity_for_reuse()
     }
 

@@ -9,10 +9,6 @@ use super::StoreData;
 use crate::backtrace::format_backtrace;
 use crate::error::busy;
 
-/// The engine's message if one call passed too much data between guest and host. The error has no
-/// type of its own.
-const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";
-
 /// Returns the problem of a failed run. Problems from limits and imports are returned unchanged.
 pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
     if let Some(problem) = error.downcast_ref::<Problem>() {
@@ -28,8 +24,7 @@ pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
         let detail = "the method has too many resources, tasks, streams or futures at once";
         return Problem::new(Code::Trap, detail).hint("drop or finish some before it creates more");
     }
-    let cause = error.root_cause().to_string();
-    if cause.contains(HOSTCALL_FUEL_TEXT) {
+    if error.downcast_ref() == Some(&Trap::HostcallFuelExhausted) {
         let detail = "the method passed too much data in one call to or from the host";
         return Problem::new(Code::PayloadTooLarge, detail)
             .hint("pass less at once, or raise payload_kib for a larger result");
@@ -45,7 +40,7 @@ pub(crate) fn to_problem(error: &wasmtime::Error, data: &StoreData) -> Problem {
                 trap.to_string().trim_start_matches("wasm trap: ")
             )
         }
-        (None, None) => format!("the method trapped: {cause}"),
+        (None, None) => format!("the method trapped: {}", error.root_cause()),
     };
     let mut problem = Problem::new(Code::Trap, detail).hint(
         "the host's log has the method's standard error output, under the id of the invocation",

@@ -15,7 +15,7 @@ use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView as _};
 use crate::instance::StoreData;
 
 /// The interface in the version that `wasmtime_wasi_http` implements.
-const TYPES: &str = "wasi:http/types@0.2.12";
+pub(super) const TYPES: &str = "wasi:http/types@0.2.12";
 
 /// The result of `outgoing-response.body`.
 type BodyResult = Result<Resource<HostOutgoingBody>, ()>;

@@ -5,16 +5,15 @@ use std::sync::OnceLock;
 
 use oprc_types::error::{Code, Problem};
 use parking_lot::Mutex;
-use wasmtime::component::{HasSelf, Linker, Resource};
-use wasmtime::{Engine, StoreContextMut};
+use wasmtime::Engine;
+use wasmtime::component::{HasSelf, Linker};
 use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p2::bindings::io::poll;
 use wasmtime_wasi::p2::bindings::random::random;
 
 use super::bindings::{Generic, primitives};
 use super::poll::HasRecordedPoll;
-use super::{config, head_response, keyvalue, logging, sockets, tls, wasi_p3};
-use crate::backtrace::truncated;
+use super::{config, head_response, keyvalue, logging, request_headers, sockets, tls, wasi_p3};
 use crate::engine_config::{OnDemand, new_async_engine};
 use crate::error::error_chain;
 use crate::instance::StoreData;
@@ -99,44 +98,11 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     random::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
     head_response::add_to_linker(&mut linker)?;
+    request_headers::add_to_linker(&mut linker)?;
     sockets::add_to_linker(&mut linker)?;
-    linker
-        .instance("wasi:io/error@0.2.12")?
-        .func_wrap("[method]error.to-debug-string", describe_error)?;
     linker.allow_shadowing(false);
     if engine.get_concurrency_support() {
         wasi_p3::add_to_linker(&mut linker)?;
     }
     Ok(linker)
-}
-
-/// Returns the messages of a stream's error. Its debug form would contain a backtrace of the host
-/// if `RUST_BACKTRACE` is set.
-#[allow(
-    clippy::needless_pass_by_value,
-    reason = "the signature of a host function"
-)]
-fn describe_error(
-    store: StoreContextMut<'_, StoreData>,
-    (error,): (Resource<wasmtime::Error>,),
-) -> wasmtime::Result<(String,)> {
-    let error = store.data().table.get(&error)?;
-    Ok((messages(error),))
-}
-
-fn messages(error: &wasmtime::Error) -> String {
-    truncated(format_args!("{error:#}"))
-}
-
-#[cfg(test)]
-mod tests {
-
-    use super::*;
-
-    #[test]
-    fn guest_gets_only_the_messages_of_an_error() {
-        let error = wasmtime::Error::msg("reset").context("read");
-        assert_eq!(messages(&error), "read: reset");
-        assert!(messages(&wasmtime::Error::msg("x".repeat(1_000))).ends_with("x..."));
-    }
 }

@@ -20,6 +20,7 @@ mod objects;
 mod poll;
 mod primitives;
 mod random;
+mod request_headers;
 mod sockets;
 mod spin;
 mod tasks;

@@ -4,6 +4,7 @@
 //! The body of the request may still arrive. The response goes to a [`ReceivedResponse`] as the
 //! handler sends it.
 
+use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +25,7 @@ use wasmtime::Store;
 use wasmtime::component::{Resource, ResourceTable};
 use wasmtime_wasi::I32Exit;
 use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
+use wasmtime_wasi_http::p2::body::{HostOutgoingBody, StreamContext};
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _};
 
@@ -211,10 +213,23 @@ impl LoadedComponent {
                 response
             }
         };
-        // drops the streams of the handler, which ends a body that it did not finish
-        store.data_mut().table = ResourceTable::new();
+        end_bodies(mem::take(&mut store.data_mut().table));
         response.await?;
         Ok(())
+    }
+}
+
+/// Finishes the bodies that a handler has neither finished nor dropped when it returns, and drops
+/// their streams. `wasmtime_wasi_http` would take such a body for an aborted one, but deployed
+/// components can depend on its regular end. It still fails if it is shorter than its
+/// `Content-Length`.
+fn end_bodies(mut resources: ResourceTable) {
+    for (_, entry) in resources.iter_mut() {
+        if let Some(body) = entry.into_entry_mut().downcast_mut::<HostOutgoingBody>() {
+            // The table does not give up a body whose stream is still open.
+            let (placeholder, _) = HostOutgoingBody::new(StreamContext::Response, None, 1, 1);
+            let _ = mem::replace(body, placeholder).finish(None); // its reader gets the error
+        }
     }
 }
 
@@ -234,8 +249,9 @@ fn accept_exit(result: wasmtime::Result<()>, response: &ReceivedResponse) -> was
 /// Every handler gets them: a component that only serves HTTP has no import or export that tells
 /// which host it was built for.
 fn add_route_headers<B>(request: &mut Request<B>, class: &str) -> Result<(), hyper::http::Error> {
-    let full_url = HeaderValue::try_from(request.uri().to_string())?;
-    let path = HeaderValue::try_from(request.uri().path())?;
+    // A path can have UTF-8, which a header value accepts only as bytes.
+    let full_url = HeaderValue::from_bytes(request.uri().to_string().as_bytes())?;
+    let path = HeaderValue::from_bytes(request.uri().path().as_bytes())?;
     let headers = request.headers_mut();
     headers.try_insert("oprc-class", HeaderValue::try_from(class)?)?;
     headers.try_insert("spin-full-url", full_url)?;
@@ -383,6 +399,13 @@ mod tests {
         let error = ErrorCode::InternalError(Some("x".repeat(100_000)));
         let detail = set_error(&error).detail;
         assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
+    }
+
+    #[test]
+    fn path_with_unencoded_utf_8_reaches_the_route_headers() {
+        let mut request = Request::get("http://localhost/\u{e9}").body(()).unwrap();
+        add_route_headers(&mut request, "Web").unwrap();
+        assert_eq!(request.headers()["spin-path-info"].as_bytes(), b"/\xc3\xa9");
     }
 
     #[test]

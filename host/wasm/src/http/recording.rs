@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use futures::channel::mpsc;
 use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::{Response, StatusCode};
 use oprc_types::error::{Code, Problem};
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use wasmtime_wasi_http::{Error, WasiBody};
 
@@ -88,35 +88,43 @@ impl Recording {
         let (response, connection) = result.inspect_err(|error| self.recorder.fail(error))?;
         let (head, body) = response.into_parts();
         self.recorder.begin(&head);
-        let (guest, received) = mpsc::unbounded(); // the limit of the journal bounds it
+        let (guest, mut received) = mpsc::unbounded_channel(); // the limit of the journal bounds it
         let driver = async move {
             self.receive(body, guest).await;
             Box::into_pin(connection).await
         };
-        let body = guest_body(received.flatten());
+        let body = guest_body(stream::poll_fn(move |cx| received.poll_recv(cx)).flatten());
         Ok((Response::from_parts(head, body), Box::new(driver)))
     }
 
     /// Receives a body ahead of the guest, as long as the journal has space for it. Then hands the
     /// unread rest to the guest.
+    ///
+    /// Ends as soon as the guest drops the body, which frees the request's permit and connection.
+    /// With WASI 0.3, nothing else cancels this future before the run ends.
     async fn receive(
         mut self,
         mut body: WasiBody,
         guest: mpsc::UnboundedSender<BoxStream<'static, FrameResult>>,
     ) {
         while self.is_recorded {
-            let Some(frame) = self.next_frame(&mut body).await else {
+            let frame = tokio::select! {
+                biased;
+                frame = self.next_frame(&mut body) => frame,
+                () = guest.closed() => None,
+            };
+            let Some(frame) = frame else {
                 return;
             };
             let is_last = frame.is_err();
-            if guest.unbounded_send(stream::iter([frame]).boxed()).is_err() || is_last {
+            if guest.send(stream::iter([frame]).boxed()).is_err() || is_last {
                 return;
             }
         }
         let rest = stream::unfold((self, body), |(mut recording, mut body)| async move {
             Some((recording.next_frame(&mut body).await?, (recording, body)))
         });
-        drop(guest.unbounded_send(rest.boxed())); // the guest may have dropped the response
+        drop(guest.send(rest.boxed())); // the guest may have dropped the response
     }
 
     /// Reads and records the next frame of the response.
@@ -293,6 +301,20 @@ mod tests {
     async fn guest_gets_the_whole_response_if_the_journal_is_full() {
         let body = unread_body().await;
         assert_eq!(body.collect().await.unwrap().to_bytes().len(), FRAMES);
+    }
+
+    #[tokio::test]
+    async fn driver_ends_when_the_guest_drops_a_response_that_has_stalled() {
+        let Ok(NextRequest::New(recorder, None)) = Journal::new([0; 32]).request(&[]) else {
+            panic!("nothing is recorded")
+        };
+        let body = StreamBody::new(stream::pending::<FrameResult>());
+        let head: ResponseHead = (Response::new(body.boxed_unsync()), Box::new(ready(Ok(()))));
+        let (response, driver) = Recording::new(recorder, None).response(Ok(head)).unwrap();
+        let mut driver = Box::into_pin(driver);
+        assert!(futures::poll!(&mut driver).is_pending());
+        drop(response);
+        assert!(futures::poll!(&mut driver).is_ready());
     }
 
     /// A read that does not block.

@@ -61,7 +61,7 @@ impl<'s> EventLoop<'s> {
             }
             execution_time.check(&call)?;
             if let Some(order) = &order {
-                order.deliver_next(cx.waker())?;
+                order.pause(cx.waker())?;
             }
             poll
         })
@@ -73,7 +73,7 @@ fn begin_round(accessor: &Accessor<StoreData>) {
     accessor.with(|mut store| {
         let data = store.data_mut();
         if let Some(order) = &data.event_order {
-            order.set_guest_idle(true);
+            order.begin_round();
         }
     });
 }

@@ -19,6 +19,9 @@ use super::Journal;
 /// The journal records an event as a poll of this many things. No poll of WASI 0.2 has as many.
 const ALL_EVENTS: u32 = u32::MAX;
 
+/// Wasmtime's event loop yields after this many rounds, also if it has more work for the guest.
+const ROUNDS_PER_YIELD: u32 = 128;
+
 /// The events of one run.
 pub(crate) struct EventOrder {
     pub(crate) journal: Arc<Journal>,
@@ -39,6 +42,10 @@ struct State {
     /// The next event of an earlier run, if it is not ready yet.
     recorded: Option<u32>,
     event_loop: Option<Waker>,
+    /// The rounds that the event loop has begun since its last pause.
+    rounds: u32,
+    /// The guest was idle at the last pause, which the next pause must confirm.
+    was_idle: bool,
 }
 
 impl State {
@@ -80,8 +87,37 @@ impl EventOrder {
         self.is_guest_idle.store(is_idle, Ordering::Relaxed);
     }
 
-    /// Delivers the next event if it is ready and the guest is idle. Called each time that the
-    /// event loop has to wait.
+    /// Notes that the event loop begins a round, so that the guest is not running.
+    pub(crate) fn begin_round(&self) {
+        self.set_guest_idle(true);
+        self.state.lock().rounds += 1;
+    }
+
+    /// Delivers the next event if the event loop has run out of work. Called each time that the
+    /// loop returns `Pending`.
+    ///
+    /// One such pause does not prove that, because it can be the loop's periodic yield. Of two
+    /// pauses that are fewer than [`ROUNDS_PER_YIELD`] apart, at most one is. So the first pause
+    /// only wakes the loop, and the second one delivers.
+    ///
+    /// # Errors
+    /// Like [`Self::deliver_next`].
+    pub(crate) fn pause(&self, event_loop: &Waker) -> Result<(), Problem> {
+        let is_idle = self.is_guest_idle.load(Ordering::Relaxed);
+        let mut state = self.state.lock();
+        let rounds = std::mem::take(&mut state.rounds);
+        let needs_confirmation = is_idle && (!state.was_idle || rounds >= ROUNDS_PER_YIELD);
+        state.was_idle = needs_confirmation;
+        drop(state);
+
+        if needs_confirmation {
+            event_loop.wake_by_ref();
+            return Ok(());
+        }
+        self.deliver_next(event_loop)
+    }
+
+    /// Delivers the next event if it is ready and the guest is idle.
     ///
     /// # Errors
     /// `nondeterministic-replay` if an earlier run waited for something else here.
@@ -205,6 +241,28 @@ mod tests {
             second.deliver_next(Waker::noop()).unwrap();
             assert!(is_delivered(&mut other));
         }
+    }
+
+    #[test]
+    fn periodic_yield_of_the_event_loop_delivers_no_event() {
+        let (order, [mut first, mut second]) = run(Journal::new([0; 32]));
+        let pause_after = |rounds| {
+            for _ in 0..rounds {
+                order.begin_round();
+            }
+            order.pause(Waker::noop()).unwrap();
+        };
+        assert!(!is_delivered(&mut first) && !is_delivered(&mut second));
+        for rounds in [1, ROUNDS_PER_YIELD] {
+            pause_after(rounds);
+            assert!(!is_delivered(&mut first), "{rounds}");
+        }
+        pause_after(1);
+        assert!(is_delivered(&mut first));
+        pause_after(1);
+        assert!(!is_delivered(&mut second), "the first one may cause work");
+        pause_after(1);
+        assert!(is_delivered(&mut second));
     }
 
     #[test]

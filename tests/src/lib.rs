@@ -110,3 +110,10 @@ pub use test_dirs::free_port;
 pub use trace_collector::{Collector, Span};
 pub use waiting::{PATIENCE, eventually, within};
 pub use web_page::{Frames, Key, WebPage};
+
+// Only tests and benches use these crates. As dev-dependencies, they would make `cargo build` and
+// `cargo test` choose different features: see Cargo.toml.
+use {
+    criterion as _, proptest as _, syn as _, tokio_rustls as _, tonic_health as _,
+    tonic_reflection as _, wat as _, wit_parser as _,
+};

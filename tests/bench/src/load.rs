@@ -62,7 +62,7 @@ impl RunLimit {
         now < self.end
             && self
                 .requests
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                     left.checked_sub(1)
                 })
                 .is_ok()

@@ -122,7 +122,7 @@ async fn all_fields_are_of_one_version(server: Server) {
     };
     write(3).await;
     let writes = async {
-        for version in 4.. {
+        for version in 4..u64::MAX {
             write(version).await;
         }
     };

@@ -401,6 +401,11 @@ async fn failures_are_problem_documents(server: Server) {
     }
     // the next request is served normally
     get("/echo").await.expect(200);
+    // WASI forbids what this route does, but deployed components can depend on it
+    assert_eq!(
+        get("/careless").await.expect(200).body,
+        class.name.as_bytes()
+    );
     let brief = web(&server, "[class.limits]\nwall_ms = 1000").await;
     brief
         .http

@@ -87,8 +87,9 @@ async fn imports_are_those_of_the_class(server: &Server, class: &Class) {
 }
 
 async fn tasks_and_errors_are_bounded(class: &Class) {
-    /// The limit of 4,096 entries, without those of the call itself.
-    const TIMERS_MAX: u32 = 4_092;
+    /// The limit of 4,096 entries, without the four of the call itself and the three of the stream
+    /// with which wit-bindgen wakes a task.
+    const TIMERS_MAX: u32 = 4_089;
     let object = class.object("bounded");
     let timers = |count| object.invoke("timers", json!({ "count": count }));
     timers(TIMERS_MAX).await.expect(204);

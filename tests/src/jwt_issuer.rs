@@ -28,7 +28,8 @@ impl JwtIssuer {
     /// # Panics
     /// If the generation fails.
     pub fn new(kid: &str) -> Self {
-        let pair = rcgen::KeyPair::generate().expect("a key can be made");
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .expect("a key can be made");
         Self {
             kid: kid.to_owned(),
             secret: EncodingKey::from_ec_der(pair.serialized_der()),

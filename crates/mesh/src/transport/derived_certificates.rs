@@ -57,7 +57,7 @@ pub(super) fn tls_settings(
     let mut authority = subject(AUTHORITY_NAME, Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     let authority = CertifiedIssuer::self_signed(authority, authority_key(secret)?)?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = subject(MEMBER_NAME, names)?.signed_by(&key, &authority)?;
     let base64 = |pem: String| Value::from(STANDARD.encode(pem));
     Ok([

@@ -80,6 +80,16 @@ const VARIANTS: { module: RegExp; code(path: string): string }[] = [
     code: (path) => readFileSync(path.replace(/browser\.js$/, "js"), "utf8"),
   },
   {
+    // It removes a listener with `once` by its index at the start of the dispatch. That index is
+    // wrong after an earlier listener has removed one.
+    module: /node_modules.event-target-shim.index\.mjs$/,
+    code: (path) =>
+      readFileSync(path, "utf8").replace(
+        "removeListenerAt(list, i, !cow)",
+        "removeListenerAt(list, list.listeners.indexOf(listener))",
+      ),
+  },
+  {
     // It has only asynchronous functions, so `webhooks.constructEvent` would always throw.
     module: /node_modules.stripe.esm.crypto.SubtleCryptoProvider\.js$/,
     code: () =>

@@ -149,6 +149,17 @@ export const cases = {
     }
     return seen;
   },
+  "listeners that run once, after a listener has removed itself"() {
+    const [target, seen] = [new EventTarget(), []];
+    const first = () => (seen.push("first"), target.removeEventListener("a", first));
+    target.addEventListener("a", first);
+    for (const name of ["once", "always", "last"]) {
+      target.addEventListener("a", () => seen.push(name), { once: name !== "always" });
+    }
+    target.dispatchEvent(new Event("a"));
+    target.dispatchEvent(new Event("a"));
+    return seen;
+  },
   async subtle() {
     const { subtle } = crypto;
     const [data, iv] = [bytes("data"), new Uint8Array(16)];

@@ -29,21 +29,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
 /// Error codes after which the same call can succeed.
-const TEMPORARY: [&str; 5] = [
-    "call-timeout",
-    "deadline",
-    "no-quorum",
-    "overloaded",
-    "unavailable",
-];
+const TEMPORARY: [&str; 5] = ["call-timeout", "deadline", "no-quorum", "overloaded", "unavailable"];
 /// Error codes of calls that may have taken effect, unless the member `outcome` says otherwise.
-const UNCERTAIN: [&str; 5] = [
-    "call-timeout",
-    "deadline",
-    "internal",
-    "no-quorum",
-    "unavailable",
-];
+const UNCERTAIN: [&str; 5] = ["call-timeout", "deadline", "internal", "no-quorum", "unavailable"];
 
 /// A call that failed.
 #[derive(Debug, Clone)]
@@ -61,19 +49,8 @@ pub struct CallError {
 }
 
 impl CallError {
-    fn new(
-        code: &str,
-        detail: String,
-        may_have_taken_effect: bool,
-        retry_after: Option<Duration>,
-    ) -> Self {
-        Self {
-            code: code.to_owned(),
-            detail,
-            may_have_taken_effect,
-            error: None,
-            retry_after,
-        }
+    fn new(code: &str, detail: String, may_have_taken_effect: bool, retry_after: Option<Duration>) -> Self {
+        Self { code: code.to_owned(), detail, may_have_taken_effect, error: None, retry_after }
     }
 
     /// The method's own error, if it returned one of this type.
@@ -134,26 +111,16 @@ impl<T: DeserializeOwned> WorkflowCall<T> {
                 return Err(CallError::new("paused", detail, true, None));
             }
             if call.state == "done" || call.state == "failed" {
-                let unexpected = |error: serde_json::Error| {
-                    CallError::new("unexpected-response", error.to_string(), true, None)
-                };
-                let Some(problem) = call.problem else {
-                    return serde_json::from_str(call.result.get()).map_err(unexpected);
-                };
-                return Err(CallError {
-                    error: problem.error,
-                    ..CallError::new(&problem.code, problem.detail, true, None)
-                });
+                let unexpected = |error: serde_json::Error| CallError::new("unexpected-response", error.to_string(), true, None);
+                let Some(problem) = call.problem else { return serde_json::from_str(call.result.get()).map_err(unexpected) };
+                return Err(CallError { error: problem.error, ..CallError::new(&problem.code, problem.detail, true, None) });
             }
         }
     }
 
     /// Cancels it. It runs on while it compensates, and decides its result itself.
     pub async fn cancel(&self) -> Result<(), CallError> {
-        self.target
-            .send_retrying::<InvocationDocument>(&format!("{}/cancel", self.id), Some(""), false)
-            .await
-            .map(drop)
+        self.target.send_retrying::<InvocationDocument>(&format!("{}/cancel", self.id), Some(""), false).await.map(drop)
     }
 }
 
@@ -170,10 +137,7 @@ impl Serialize for Bytes {
 impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        STANDARD
-            .decode(text)
-            .map(Self)
-            .map_err(serde::de::Error::custom)
+        STANDARD.decode(text).map(Self).map_err(serde::de::Error::custom)
     }
 }
 
@@ -185,8 +149,7 @@ impl std::str::FromStr for Decimal {
     type Err = serde_json::Error;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.parse::<serde_json::Number>()
-            .map(|_| Self(text.to_owned()))
+        text.parse::<serde_json::Number>().map(|_| Self(text.to_owned()))
     }
 }
 
@@ -198,18 +161,13 @@ impl fmt::Display for Decimal {
 
 impl Serialize for Decimal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        RawValue::from_string(self.0.clone())
-            .map_err(serde::ser::Error::custom)?
-            .serialize(serializer)
+        RawValue::from_string(self.0.clone()).map_err(serde::ser::Error::custom)?.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Decimal {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Box::<RawValue>::deserialize(deserializer)?
-            .get()
-            .parse()
-            .map_err(serde::de::Error::custom)
+        Box::<RawValue>::deserialize(deserializer)?.get().parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -277,10 +235,7 @@ struct UnionReader<T> {
 
 impl<T: Serialize> UnionReader<T> {
     fn new<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self {
-            json: Deserialize::deserialize(deserializer)?,
-            values: Vec::new(),
-        })
+        Ok(Self { json: Deserialize::deserialize(deserializer)?, values: Vec::new() })
     }
 
     fn literal(mut self, value: T) -> Self {
@@ -291,32 +246,21 @@ impl<T: Serialize> UnionReader<T> {
     }
 
     fn case<V: DeserializeOwned>(mut self, case: fn(V) -> T) -> Self {
-        self.values
-            .extend(serde_json::from_str(self.json.get()).ok().map(case));
+        self.values.extend(serde_json::from_str(self.json.get()).ok().map(case));
         self
     }
 
     /// A case for objects that have the members `literals`, each given by its name and its JSON.
     fn record<V: DeserializeOwned>(self, case: fn(V) -> T, literals: &[(&str, &str)]) -> Self {
-        let fits = serde_json::from_str::<BTreeMap<String, &RawValue>>(self.json.get()).is_ok_and(
-            |members| {
-                literals.iter().all(|&(name, json)| {
-                    members
-                        .get(name)
-                        .is_some_and(|member| is_same_json(member, json))
-                })
-            },
-        );
+        let fits = serde_json::from_str::<BTreeMap<String, &RawValue>>(self.json.get()).is_ok_and(|members| {
+            literals.iter().all(|&(name, json)| members.get(name).is_some_and(|member| is_same_json(member, json)))
+        });
         if fits { self.case(case) } else { self }
     }
 
     /// Returns the first of the values that keep the most members. Each member has a colon.
     fn finish<E: serde::de::Error>(self) -> Result<T, E> {
-        let best = self
-            .values
-            .into_iter()
-            .rev()
-            .max_by_key(|value| to_json(value).matches(':').count());
+        let best = self.values.into_iter().rev().max_by_key(|value| to_json(value).matches(':').count());
         best.ok_or_else(|| E::custom("no type of the union fits"))
     }
 }
@@ -327,9 +271,7 @@ fn is_same_json(json: &RawValue, other: &str) -> bool {
 }
 
 /// Reads an optional member, so that only an absent one is `None`, and not one that is null.
-fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    deserializer: D,
-) -> Result<Option<T>, D::Error> {
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
 }
 
@@ -635,9 +577,7 @@ pub struct EveryTypeClient {
 /// Omits the API key.
 impl fmt::Debug for EveryTypeClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EveryTypeClient")
-            .field("urls", &self.urls)
-            .finish_non_exhaustive()
+        f.debug_struct("EveryTypeClient").field("urls", &self.urls).finish_non_exhaustive()
     }
 }
 
@@ -645,39 +585,22 @@ impl EveryTypeClient {
     /// `url` can be several URLs with commas between them. The client stays with a server until
     /// that fails or says that another host leads, and then takes the next one.
     pub fn new(url: &str) -> Self {
-        let urls = url
-            .split(',')
-            .map(|one| one.trim().trim_end_matches('/').to_owned())
-            .collect();
+        let urls = url.split(',').map(|one| one.trim().trim_end_matches('/').to_owned()).collect();
         let (current, throttle) = Default::default();
-        Self {
-            http: reqwest::Client::new(),
-            urls,
-            current,
-            throttle,
-            api_key: None,
-            timeout: Duration::from_secs(10),
-        }
+        Self { http: reqwest::Client::new(), urls, current, throttle, api_key: None, timeout: Duration::from_secs(10) }
     }
 
     /// Takes the next server, unless another call has done that already.
     fn pass_over(&self, server: usize) {
-        let _ =
-            self.current
-                .compare_exchange(server, (server + 1) % self.urls.len(), Relaxed, Relaxed);
+        let _ = self.current.compare_exchange(server, (server + 1) % self.urls.len(), Relaxed, Relaxed);
     }
 
     fn throttle(&self) -> std::sync::MutexGuard<'_, Throttle> {
-        self.throttle
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.throttle.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     pub fn with_api_key(self, api_key: &str) -> Self {
-        Self {
-            api_key: Some(api_key.to_owned()),
-            ..self
-        }
+        Self { api_key: Some(api_key.to_owned()), ..self }
     }
 
     /// Replaces the HTTP client, for example by one with certificates or a proxy.
@@ -703,12 +626,7 @@ impl EveryTypeClient {
     }
 
     fn target(&self, path: String, is_object: bool) -> EveryType {
-        EveryType {
-            client: self.clone(),
-            path,
-            is_object,
-            idempotency_key: None,
-        }
+        EveryType { client: self.clone(), path, is_object, idempotency_key: None }
     }
 }
 
@@ -725,35 +643,22 @@ impl EveryType {
     /// Each call has a random key, so that its retries take effect once. Set it for a single call
     /// that must take effect once even if your program restarts and repeats it.
     pub fn with_idempotency_key(self, key: &str) -> Self {
-        Self {
-            idempotency_key: Some(key.to_owned()),
-            ..self
-        }
+        Self { idempotency_key: Some(key.to_owned()), ..self }
     }
 
     /// Calls `add`.
     pub async fn add(&self, by: u64) -> Result<i64, CallError> {
-        self.call_method("add", [("by", Some(to_json(by)))], false)
-            .await
+        self.call_method("add", [("by", Some(to_json(by)))], false).await
     }
 
     /// Calls `class`.
     pub async fn class(&self, type_: u32, self_: Option<String>) -> Result<u32, CallError> {
-        self.call_method(
-            "class",
-            [
-                ("type", Some(to_json(type_))),
-                ("self", Some(to_json(self_))),
-            ],
-            false,
-        )
-        .await
+        self.call_method("class", [("type", Some(to_json(type_))), ("self", Some(to_json(self_)))], false).await
     }
 
     /// Calls `describe`.
     pub async fn describe(&self, person: Person) -> Result<Person, CallError> {
-        self.call_method("describe", [("person", Some(to_json(person)))], false)
-            .await
+        self.call_method("describe", [("person", Some(to_json(person)))], false).await
     }
 
     /// Calls `list`.
@@ -763,29 +668,19 @@ impl EveryType {
 
     /// Calls `nested`.
     pub async fn nested(&self, nested: Option<Nested>) -> Result<Option<Nested>, CallError> {
-        self.call_method("nested", [("nested", Some(to_json(nested)))], false)
-            .await
+        self.call_method("nested", [("nested", Some(to_json(nested)))], false).await
     }
 
     /// Calls `outcomes`.
     pub async fn outcomes(&self, items: Vec<Items>) -> Result<OutcomesResult, CallError> {
-        self.call_method("outcomes", [("items", Some(to_json(items)))], false)
-            .await
+        self.call_method("outcomes", [("items", Some(to_json(items)))], false).await
     }
 
     /// Calls `paint`.
     ///
     /// Its own error has the type `PaintError`.
     pub async fn paint(&self, shape: Shape, rights: Vec<Rights>) -> Result<ItemsErr, CallError> {
-        self.call_method(
-            "paint",
-            [
-                ("shape", Some(to_json(shape))),
-                ("rights", Some(to_json(rights))),
-            ],
-            false,
-        )
-        .await
+        self.call_method("paint", [("shape", Some(to_json(shape))), ("rights", Some(to_json(rights)))], false).await
     }
 
     /// Stores a card.
@@ -793,43 +688,20 @@ impl EveryType {
     /// `card`: Replaces the old one.
     ///
     /// Its own error has the type `PutCardError`.
-    pub async fn put_card(
-        &self,
-        card: Card,
-        proto: Option<Option<String>>,
-    ) -> Result<Card, CallError> {
-        self.call_method(
-            "put-card",
-            [
-                ("card", Some(to_json(card))),
-                ("__proto__", proto.map(to_json)),
-            ],
-            false,
-        )
-        .await
+    pub async fn put_card(&self, card: Card, proto: Option<Option<String>>) -> Result<Card, CallError> {
+        self.call_method("put-card", [("card", Some(to_json(card))), ("__proto__", proto.map(to_json))], false).await
     }
 
     /// Calls `reset`.
     pub async fn reset(&self) -> Result<(), CallError> {
-        self.call_method("reset", [], false)
-            .await
-            .map(|serde::de::IgnoredAny| ())
+        self.call_method("reset", [], false).await.map(|serde::de::IgnoredAny| ())
     }
 
     /// Calls `set-picture`.
     ///
     /// Its own error has the type `Bytes`.
     pub async fn set_picture(&self, picture: Bytes, is_public: bool) -> Result<(), CallError> {
-        self.call_method(
-            "set-picture",
-            [
-                ("picture", Some(to_json(picture))),
-                ("is-public", Some(to_json(is_public))),
-            ],
-            false,
-        )
-        .await
-        .map(|serde::de::IgnoredAny| ())
+        self.call_method("set-picture", [("picture", Some(to_json(picture))), ("is-public", Some(to_json(is_public)))], false).await.map(|serde::de::IgnoredAny| ())
     }
 
     /// Calls `ship`.
@@ -844,11 +716,7 @@ impl EveryType {
     ) -> Result<WorkflowCall<T>, CallError> {
         let call: InvocationDocument = self.call_method(method, arguments, false).await?;
         let target = self.client.target("invocations".to_owned(), true);
-        Ok(WorkflowCall {
-            id: call.id,
-            target,
-            result: std::marker::PhantomData,
-        })
+        Ok(WorkflowCall { id: call.id, target, result: std::marker::PhantomData })
     }
 
     async fn call_method<T: DeserializeOwned, const N: usize>(
@@ -857,8 +725,7 @@ impl EveryType {
         arguments: [(&str, Option<String>); N],
         is_readonly: bool,
     ) -> Result<T, CallError> {
-        let member =
-            |(name, json): (&str, Option<String>)| Some(format!("{}:{}", to_json(name), json?));
+        let member = |(name, json): (&str, Option<String>)| Some(format!("{}:{}", to_json(name), json?));
         let members: Vec<String> = arguments.into_iter().filter_map(member).collect();
         let body = format!("{{{}}}", members.join(","));
         self.send_retrying(method, Some(&body), is_readonly).await
@@ -866,12 +733,7 @@ impl EveryType {
 
     /// Sends a request until it has an outcome or the time is over: a POST, or a GET if there is no
     /// body.
-    async fn send_retrying<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: Option<&str>,
-        is_readonly: bool,
-    ) -> Result<T, CallError> {
+    async fn send_retrying<T: DeserializeOwned>(&self, path: &str, body: Option<&str>, is_readonly: bool) -> Result<T, CallError> {
         // The server keeps the outcome of such a key only until its time.
         let random_key = format!("{:016x}{:016x}", random(), random());
         let until = UNIX_EPOCH.elapsed().unwrap_or_default() + self.client.timeout;
@@ -882,22 +744,12 @@ impl EveryType {
         let mut is_uncertain = false;
         let mut is_retry = false;
         loop {
-            let left = end
-                .saturating_duration_since(Instant::now())
-                .max(Duration::from_millis(1));
+            let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let server = self.client.current.load(Relaxed);
-            let mut failure = match self
-                .throttled(is_retry, self.send_once(server, path, key, body, left))
-                .await
-            {
+            let mut failure = match self.throttled(is_retry, self.send_once(server, path, key, body, left)).await {
                 Ok(result) => {
                     let unexpected = |error: serde_json::Error| {
-                        CallError::new(
-                            "unexpected-response",
-                            format!("result of {path}: {error}"),
-                            true,
-                            None,
-                        )
+                        CallError::new("unexpected-response", format!("result of {path}: {error}"), true, None)
                     };
                     return serde_json::from_slice(&result).map_err(unexpected);
                 }
@@ -910,9 +762,7 @@ impl EveryType {
                     continue;
                 }
             }
-            let Some(retry_after) = failure.retry_after else {
-                return Err(failure);
-            };
+            let Some(retry_after) = failure.retry_after else { return Err(failure) };
             self.client.pass_over(server);
             failure.may_have_taken_effect |= is_uncertain;
             is_uncertain = failure.may_have_taken_effect;
@@ -928,49 +778,22 @@ impl EveryType {
     }
 
     /// Makes an attempt, unless the server has rejected too many.
-    async fn throttled<T>(
-        &self,
-        is_retry: bool,
-        attempt: impl std::future::Future<Output = Result<T, CallError>>,
-    ) -> Result<T, CallError> {
+    async fn throttled<T>(&self, is_retry: bool, attempt: impl std::future::Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
         if !self.client.throttle().admits(is_retry) {
-            let detail =
-                "the client has held the call back, because the server is overloaded".to_owned();
-            return Err(CallError::new(
-                "overloaded",
-                detail,
-                false,
-                Some(Duration::ZERO),
-            ));
+            let detail = "the client has held the call back, because the server is overloaded".to_owned();
+            return Err(CallError::new("overloaded", detail, false, Some(Duration::ZERO)));
         }
         let result = attempt.await;
-        let is_rejected = result
-            .as_ref()
-            .is_err_and(|failure| ["overloaded", "deadline"].contains(&failure.code.as_str()));
+        let is_rejected = result.as_ref().is_err_and(|failure| ["overloaded", "deadline"].contains(&failure.code.as_str()));
         self.client.throttle().record(is_retry, is_rejected);
         result
     }
 
     /// Sends a request once. Returns the JSON text of the result.
-    async fn send_once(
-        &self,
-        server: usize,
-        path: &str,
-        key: &str,
-        body: Option<&str>,
-        left: Duration,
-    ) -> Result<Vec<u8>, CallError> {
+    async fn send_once(&self, server: usize, path: &str, key: &str, body: Option<&str>, left: Duration) -> Result<Vec<u8>, CallError> {
         let url = format!("{}/api/v1/{}/{path}", self.client.urls[server], self.path);
-        let verb = if body.is_some() {
-            reqwest::Method::POST
-        } else {
-            reqwest::Method::GET
-        };
-        let mut request = self
-            .client
-            .http
-            .request(verb, &url)
-            .timeout(left + Duration::from_secs(1));
+        let verb = if body.is_some() { reqwest::Method::POST } else { reqwest::Method::GET };
+        let mut request = self.client.http.request(verb, &url).timeout(left + Duration::from_secs(1));
         if let Some(api_key) = &self.client.api_key {
             request = request.bearer_auth(api_key);
         }
@@ -978,25 +801,13 @@ impl EveryType {
             .header("Accept", "application/json")
             .header("Content-Type", "application/json")
             .header("Idempotency-Key", key)
-            .header(
-                "X-Request-Timeout-Ms",
-                left.as_millis().clamp(1, 120_000).to_string(),
-            )
+            .header("X-Request-Timeout-Ms", left.as_millis().clamp(1, 120_000).to_string())
             .body(body.unwrap_or_default().to_owned());
         let unreachable = |error: reqwest::Error| {
             let is_useless = error.is_builder();
             let was_sent = !is_useless && !error.is_connect();
-            let retry_after = if is_useless {
-                None
-            } else {
-                Some(Duration::ZERO)
-            };
-            CallError::new(
-                "unreachable",
-                format!("cannot reach {url}: {error}"),
-                was_sent,
-                retry_after,
-            )
+            let retry_after = if is_useless { None } else { Some(Duration::ZERO) };
+            CallError::new("unreachable", format!("cannot reach {url}: {error}"), was_sent, retry_after)
         };
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
@@ -1006,61 +817,30 @@ impl EveryType {
             self.client.pass_over(server);
         }
         if status.is_success() {
-            return Ok(if body.is_empty() {
-                b"null".to_vec()
-            } else {
-                body.to_vec()
-            });
+            return Ok(if body.is_empty() { b"null".to_vec() } else { body.to_vec() });
         }
         let Ok(problem) = serde_json::from_slice::<ProblemDocument>(&body) else {
             // not from oprc, but from a proxy, for example
             let detail = format!("HTTP status {status} without a problem document");
-            let retry_after = [429, 502, 503, 504]
-                .contains(&status.as_u16())
-                .then_some(Duration::ZERO);
-            return Err(CallError::new(
-                "unexpected-response",
-                detail,
-                status.as_u16() != 429,
-                retry_after,
-            ));
+            let retry_after = [429, 502, 503, 504].contains(&status.as_u16()).then_some(Duration::ZERO);
+            return Err(CallError::new("unexpected-response", detail, status.as_u16() != 429, retry_after));
         };
-        let header = |name: &str| {
-            headers
-                .get(name)
-                .and_then(|value| value.to_str().ok())
-                .unwrap_or_default()
-        };
-        let ProblemDocument {
-            code,
-            detail,
-            outcome,
-            error,
-        } = problem;
+        let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let ProblemDocument { code, detail, outcome, error } = problem;
         let is_replayed = header("Idempotency-Replayed") == "true";
-        let is_unknown = outcome.map_or(UNCERTAIN.contains(&code.as_str()), |outcome| {
-            outcome != "not-run"
-        });
+        let is_unknown = outcome.map_or(UNCERTAIN.contains(&code.as_str()), |outcome| outcome != "not-run");
         // the result of an earlier attempt was too large to store
         let took_effect = is_replayed && code == "payload-too-large";
         let retry_after = Duration::from_secs(header("Retry-After").parse().unwrap_or(0));
-        let retry_after =
-            (!is_replayed && TEMPORARY.contains(&code.as_str())).then_some(retry_after);
-        Err(CallError {
-            error,
-            ..CallError::new(&code, detail, is_unknown || took_effect, retry_after)
-        })
+        let retry_after = (!is_replayed && TEMPORARY.contains(&code.as_str())).then_some(retry_after);
+        Err(CallError { error, ..CallError::new(&code, detail, is_unknown || took_effect, retry_after) })
     }
 }
 
 /// A byte of an object id in a URL.
 fn path_character(byte: u8) -> String {
     let is_plain = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    if is_plain {
-        char::from(byte).to_string()
-    } else {
-        format!("%{byte:02X}")
-    }
+    if is_plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
 }
 
 /// A random number; the standard library seeds its hash maps with these.

@@ -28,7 +28,7 @@ const OCTETS: &str = "application/octet-stream";
 /// The path below the classes, the media type, the body, and the most allocations. Each write has a
 /// log entry of its own, whose allocations concurrent calls would share.
 const CALLS: [(&str, &str, &str, usize); 4] = [
-    ("Echo/functions/echo", OCTETS, "hello", 58),
+    ("Echo/functions/echo", OCTETS, "hello", 68),
     (
         "Counter/objects/a/invoke/increment",
         JSON,

@@ -1,7 +1,7 @@
 //! The OpenAPI document of the gateway describes every response.
 
 use oprc_tests::openapi::Document;
-use oprc_tests::{Class, Http, Reply, Server, embedded, guests, multipart, unique};
+use oprc_tests::{Class, Http, Kind, Reply, Server, embedded, guests, multipart, unique};
 use oprc_types::id::Digest;
 use serde_json::{Value, json};
 
@@ -10,7 +10,10 @@ embedded!(replies_are_as_documented, refusals_are_as_documented);
 /// A partition that is alone in its log, which therefore cannot be split.
 const OWN_LOG: &str = "grid = { partitions = 1, replicas = 1 }";
 
-async fn replies_are_as_documented(server: Server) {
+async fn replies_are_as_documented(kind: Kind) {
+    // The test reads the first entries of a log, which a shared server may have purged.
+    let server = Server::start(kind).await;
+    let _logs_on_panic = server.show_logs_on_panic();
     let http = server.http();
     let document = Document::read(&http, "/openapi.json").await;
     let class = Class::deploy(

@@ -231,7 +231,7 @@ class CallsTest(unittest.TestCase):
     def test_malformed_query_is_rejected(self) -> None:
         queries: list[tuple[Any, str]] = [
             ({"where": {"a": {}}}, "is empty"),
-            ({"where": {"a": {"b": 1}}}, "a#/b"),
+            ({"where": {"a": {"b": 1}}}, "a#/NAME"),
             ({"where": {"a": {"search": None}}}, "pass a text"),
             ({"where": "a=1"}, "write a dictionary"),
             ({"order": {"a": "down"}}, '"asc" or "desc"'),

@@ -48,7 +48,8 @@ fn large_class_is_summed_and_repaired_in_constant_memory() {
         let large = items.grow_and_check(size / 10..size).await;
         let command = large.command_kib * 100 / small.command_kib;
         let server = large.server_kib * 100 / small.server_kib;
-        println!("with ten times the objects, the command needs {command}%, a server {server}%");
+        println!("with ten times the objects, the command needs {command}% of the memory");
+        println!("beside its block cache, a server needs {server}%");
         assert!(command <= MEMORY_PERCENT_MAX && server <= MEMORY_PERCENT_MAX);
     });
 }
@@ -56,6 +57,8 @@ fn large_class_is_summed_and_repaired_in_constant_memory() {
 /// The highest samples of the memory that no file backs.
 struct Peaks {
     command_kib: usize,
+    /// Without the block cache. It keeps what calls have read, up to a limit that the data of the
+    /// smaller class does not reach.
     server_kib: usize,
 }
 
@@ -119,16 +122,17 @@ impl Items {
         println!(
             "{size} objects: peak of the command {command_kib} KiB, of a server {server_kib} KiB"
         );
-        // These caches grow with the data that is read, up to limits that do not depend on it.
+        let mut block_cache_kib = 0;
         for host in self.cluster.hosts() {
             let metrics = Metrics::of(&self.cluster.health(host)).await;
             let kib = |cache| metrics.sum(&format!("oprc_odgm_{cache}_cache_bytes"), &[]) / 1024;
             let (blocks, objects) = (kib("block"), kib("object"));
             println!("host {host}: block cache {blocks} KiB, object cache {objects} KiB");
+            block_cache_kib = block_cache_kib.max(usize::try_from(blocks).unwrap());
         }
         Peaks {
             command_kib,
-            server_kib,
+            server_kib: server_kib.saturating_sub(block_cache_kib),
         }
     }
 

@@ -101,7 +101,7 @@ impl Runner<'_> {
             self.run_lane(Lane::Cluster, &first);
             thread::scope(|scope| {
                 scope.spawn(|| self.run_lane(Lane::Crates, all()));
-                self.run_lane(Lane::EndToEnd, &first);
+                self.run_lane(Lane::EndToEnd, all());
             });
             self.run_lane(Lane::Languages, &first);
         });

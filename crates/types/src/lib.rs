@@ -13,6 +13,7 @@ const _: Option<&str> = option_env!("OPRC_CHECKOUT");
 
 pub mod access;
 pub mod audit;
+mod backoff;
 pub mod catalog;
 pub mod clock;
 pub mod consent;
@@ -50,6 +51,8 @@ pub mod version;
 mod web_socket_methods;
 pub mod wire;
 pub mod wit_types;
+
+pub use backoff::Backoff;
 
 /// The text of the WIT package `oprc:odgm`, which guests import.
 pub const WIT_PACKAGE: &str = include_str!("../../../wit/odgm.wit");

@@ -243,6 +243,7 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor # otherwise a node that admits no host counts as an empty one
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: oprc

@@ -61,6 +61,7 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor # otherwise a node that admits no host counts as an empty one
           labelSelector:
             matchLabels: {{- include "oprc.labels" $part | nindent 14 }}
         - topologyKey: topology.kubernetes.io/zone

@@ -2,10 +2,11 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use tempfile::NamedTempFile;
 
 /// The extension of files that are being written.
 const UNFINISHED: &str = "new";
@@ -73,19 +74,10 @@ fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
         .mode(0o700)
         .create(folder)?;
     // Two backups can write the same piece at the same time.
-    let unfinished = path.with_extension(format!("{:016x}.{UNFINISHED}", rand::random::<u64>()));
-    let write = || {
-        let mut options = File::options();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&unfinished)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path)
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
+    let mut unfinished = NamedTempFile::with_suffix_in(format!(".{UNFINISHED}"), folder)?;
+    unfinished.write_all(content)?;
+    unfinished.as_file().sync_all()?;
+    unfinished.persist(path)?;
     // Mounted object stores need not support this.
     let _ = File::open(folder).and_then(|folder| folder.sync_all());
     Ok(())

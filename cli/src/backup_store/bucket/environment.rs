@@ -1,6 +1,8 @@
 //! Creates the client of a bucket from the standard environment variables of its provider.
+//! An empty variable is the same as none.
 
 use std::env;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,11 +29,14 @@ const RETRIES: RetryConfig = RetryConfig {
 
 pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
     for name in checked_variables(url.provider) {
-        env::var(name).map_or(Ok(()), |value| check(name, &value))?;
+        variable(name).map_or(Ok(()), |value| check(name, &value))?;
     }
     let allows_http = names_http_endpoint(url.provider);
     let client = match url.provider {
-        Provider::S3 => AmazonS3Builder::from_env()
+        Provider::S3 => settings("AWS_", &[])
+            .fold(AmazonS3Builder::new(), |builder, (key, value)| {
+                builder.with_config(key, value)
+            })
             // Files are deleted one by one, and not every store has the request for many.
             .with_disable_bulk_delete(true)
             .with_allow_http(allows_http)
@@ -39,12 +44,18 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
             .with_retry(RETRIES)
             .build()
             .map(shared),
-        Provider::Google => GoogleCloudStorageBuilder::from_env()
+        Provider::Google => settings("GOOGLE_", &["SERVICE_ACCOUNT"])
+            .fold(GoogleCloudStorageBuilder::new(), |builder, (key, value)| {
+                builder.with_config(key, value)
+            })
             .with_bucket_name(&url.bucket)
             .with_retry(RETRIES)
             .build()
             .map(shared),
-        Provider::Azure => MicrosoftAzureBuilder::from_env()
+        Provider::Azure => settings("AZURE_", &["IDENTITY_ENDPOINT"])
+            .fold(MicrosoftAzureBuilder::new(), |builder, (key, value)| {
+                builder.with_config(key, value)
+            })
             .with_allow_http(allows_http)
             .with_container_name(&url.bucket)
             .with_retry(RETRIES)
@@ -53,6 +64,24 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
     };
     let hint = Some(credentials_hint(url.provider));
     client.map_err(|error| failure(url.provider, &format!("cannot open {url}"), &error, hint))
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The library's settings from the variables that have the `prefix` or one of the `other_names`.
+///
+/// The library's `from_env` reads the same variables, but also takes empty values. It would sign
+/// requests with an empty key instead of using the identity of the machine.
+fn settings<Key: FromStr>(
+    prefix: &str,
+    other_names: &[&str],
+) -> impl Iterator<Item = (Key, String)> {
+    env::vars_os()
+        .filter_map(|(name, _)| name.into_string().ok())
+        .filter(move |name| name.starts_with(prefix) || other_names.contains(&name.as_str()))
+        .filter_map(|name| Some((name.to_ascii_lowercase().parse().ok()?, variable(&name)?)))
 }
 
 fn shared(client: impl ObjectStore) -> Arc<dyn ObjectStore> {

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_telemetry::trace::{Span, SpanKind, TraceParent};
+use oprc_types::Backoff;
 use oprc_types::access::Action;
 use oprc_types::dependencies::Dependencies;
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
@@ -41,9 +42,8 @@ use crate::metrics::Protocol;
 use crate::operations::call::{InvocationRequest, MethodAddress};
 use crate::spans::{sampled_span, traced};
 
-/// The pause after a transient failure. It doubles up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The pauses after transient failures.
+const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 /// Transient failures are reported if they last longer than this, which a failover does not.
 const OUTAGE_MIN: Duration = Duration::from_secs(10);
 /// A run leaves the queue of its class after this time, so that a partition without a leader does
@@ -133,7 +133,8 @@ enum Due {
     /// After transient failures.
     Retry {
         since: Instant,
-        pause: Duration,
+        /// The retries that have failed.
+        retries: u32,
     },
 }
 
@@ -228,7 +229,9 @@ impl Runs {
     pub(super) async fn due(&self) {
         let time = match self.due {
             Due::Now => return,
-            Due::Retry { pause, .. } => return sleep_until(self.begun + pause).await,
+            Due::Retry { retries, .. } => {
+                return sleep_until(self.begun + BACKOFF.delay(retries)).await;
+            }
             Due::AfterChange(time) => time,
         };
         let clock = async {
@@ -414,11 +417,11 @@ impl Runs {
     /// Schedules a retry. Returns for how long runs have failed.
     fn back_off(&mut self) -> Duration {
         self.begun = Instant::now();
-        let (since, pause) = match self.due {
-            Due::Retry { since, pause } => (since, RETRY_PAUSE_MAX.min(2 * pause)),
-            Due::Now | Due::AfterChange(_) => (self.begun, RETRY_PAUSE_MIN),
+        let (since, retries) = match self.due {
+            Due::Retry { since, retries } => (since, retries + 1),
+            Due::Now | Due::AfterChange(_) => (self.begun, 0),
         };
-        self.due = Due::Retry { since, pause };
+        self.due = Due::Retry { since, retries };
         since.elapsed()
     }
 

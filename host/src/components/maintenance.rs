@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oprc_odgm::Odgm;
+use oprc_types::Backoff;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Problem;
 use oprc_types::id::Digest;
@@ -15,11 +16,9 @@ use tokio::time::{sleep, timeout};
 
 use super::fetch::ComponentFetcher;
 
-/// The pause before each pass over the components.
-const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause doubles up to this time while components are missing. It is also the longest wait for
-/// a change of the catalog.
-const BACKFILL_INTERVAL_MAX: Duration = Duration::from_mins(5);
+/// The pause before each pass over the components, which doubles while components are missing. The
+/// longest pause is also the longest wait for a change of the catalog.
+const BACKFILL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_mins(5));
 /// Replaced code is unloaded between one and two of these after its last use.
 const UNLOAD_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between two runs while the catalog does not change.
@@ -59,9 +58,9 @@ impl Default for Retention {
 /// the store has found damaged.
 pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
     let mut views = odgm.catalog().watch();
-    let mut pause = BACKFILL_INTERVAL;
+    let mut backoff = BACKFILL_BACKOFF;
     loop {
-        sleep(pause).await;
+        sleep(backoff.next_delay()).await;
         views.mark_unchanged();
         let used = odgm.catalog().components();
         let digests = used
@@ -77,11 +76,10 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
         if let Some(first) = missing.first() {
             let missing = missing.len();
             tracing::warn!(missing, %first, "cannot fetch components that backups and rollbacks need; retrying");
-            pause = BACKFILL_INTERVAL_MAX.min(2 * pause);
             continue;
         }
-        pause = BACKFILL_INTERVAL;
-        if let Ok(Err(_)) = timeout(BACKFILL_INTERVAL_MAX, views.changed()).await {
+        backoff.reset();
+        if let Ok(Err(_)) = timeout(backoff.max(), views.changed()).await {
             return;
         }
     }

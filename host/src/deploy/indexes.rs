@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use oprc_mesh::listings::{partition_sets, read_partitions};
+use oprc_types::Backoff;
 use oprc_types::catalog::{CatalogView, Class, Index};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
@@ -12,9 +13,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::context::DeployContext;
 use crate::problems::is_transient;
 
-/// The pause between two checks doubles from the first of these to the second.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The pauses between the checks of an index.
+const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 /// How long one check waits for a partition.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -31,8 +31,9 @@ pub(super) async fn build_indexes(
     planned: &[Deployed],
     deadline: Instant,
 ) -> Result<(), Problem> {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = BACKOFF;
     loop {
+        let pause = backoff.next_delay();
         match timeout_at(deadline, advance(host, planned)).await {
             Ok(Ok(true)) => return Ok(()),
             Ok(Err(problem)) if problem.kind() == Code::DiskFull => {
@@ -44,7 +45,6 @@ pub(super) async fn build_indexes(
             _ if Instant::now() + pause >= deadline => return Err(still_building()),
             _ => sleep(pause).await,
         }
-        pause = PAUSE_MAX.min(2 * pause);
     }
 }
 

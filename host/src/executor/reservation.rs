@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use oprc_types::Backoff;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{AwaitObject, TurnAge};
@@ -21,10 +22,9 @@ use crate::mailbox::{MailboxTicket, QueuedCall};
 
 /// How long an object is reserved for a turn that aborted twice. The time doubles with each further
 /// one.
-const RESERVATION_MIN: Duration = Duration::from_millis(40);
-const RESERVATION_MAX: Duration = Duration::from_millis(640);
+const RESERVATION: Backoff = Backoff::from_millis(40, 640);
 /// Otherwise the call that the object is reserved for would abort for its own reservation.
-const _: () = assert!(RESERVATION_MAX.as_millis() < WAIT_MAX.as_millis());
+const _: () = assert!(RESERVATION.max().as_millis() < WAIT_MAX.as_millis());
 
 /// Waits until an object is free for a turn that aborted there.
 ///
@@ -71,9 +71,7 @@ async fn reserve(ticket: MailboxTicket, age: TurnAge, time: Duration) {
 
 /// How long an object is reserved for a turn that has aborted this often. `None` if it is not.
 fn reservation_time(yields: u32) -> Option<Duration> {
-    let doublings = yields.checked_sub(2)?;
-    let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
-    Some(RESERVATION_MIN.saturating_mul(factor).min(RESERVATION_MAX))
+    Some(RESERVATION.delay(yields.checked_sub(2)?))
 }
 
 #[cfg(test)]
@@ -114,7 +112,7 @@ mod tests {
                 Some(640)
             ]
         );
-        assert_eq!(reservation_time(u32::MAX), Some(RESERVATION_MAX));
+        assert_eq!(reservation_time(u32::MAX), Some(RESERVATION.max()));
     }
 
     #[tokio::test]

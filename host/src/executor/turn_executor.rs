@@ -21,6 +21,7 @@ use oprc_mesh::listings::Contention;
 use oprc_odgm::{Odgm, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
+use oprc_types::Backoff;
 use oprc_types::catalog::{CallTarget, Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
@@ -70,8 +71,8 @@ const ATTEMPTS_MAX: u32 = 16;
 /// The pause after a commit was rejected for its term, until this host notices that it leads in a
 /// later one.
 const TERM_PAUSE: Duration = Duration::from_millis(20);
-/// The longest pause before a turn is retried if no host can tell when the object is free.
-const PAUSE_MS_MAX: u64 = 64;
+/// The backoff before a turn is retried if no host can tell when the object is free.
+const BACKOFF: Backoff = Backoff::from_millis(1, 64);
 /// How long a message waits for a locked object while it keeps a delivery slot. Its next delivery
 /// waits without one.
 const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -697,10 +698,7 @@ async fn clear_if_pending<T, F: Future>(
 
 /// The pause of a turn that aborted for the `nth` time. `seed` makes two turns wait differently.
 fn pause(nth: u32, seed: u64) -> Duration {
-    let longest = 1u64
-        .checked_shl(nth)
-        .map_or(PAUSE_MS_MAX, |ms| ms.min(PAUSE_MS_MAX));
-    Duration::from_millis(1 + seed.rotate_right(nth) % longest)
+    Duration::from_millis(1) + BACKOFF.jittered_delay(nth, seed.rotate_right(nth))
 }
 
 /// Fails with `call-timeout` if a replay repeats a call that an earlier run has cancelled.

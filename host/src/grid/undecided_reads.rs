@@ -2,19 +2,16 @@
 //! taken effect: then a reader could see one half of the transaction in another partition, and here
 //! the state before it.
 
-use std::time::Duration;
-
 use oprc_odgm::Partition;
+use oprc_types::Backoff;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ObjectId};
 use tokio::time::{Instant, sleep};
 
 use crate::durable::lock_record::{LockRecord, TransactionRecord};
 
-/// Interval at which a read looks again. A decision usually takes a few milliseconds. It doubles
-/// each time.
-const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);
-const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(32);
+/// The intervals at which a read looks again. A decision usually takes a few milliseconds.
+const BACKOFF: Backoff = Backoff::from_millis(1, 32);
 
 /// Waits until no change of the object waits for a decision. Returns whether it had to wait. This
 /// is cheap if no object of the partition is locked.
@@ -27,7 +24,7 @@ pub(crate) async fn wait_for_decision(
     object: &ObjectId,
     deadline: Instant,
 ) -> Result<bool, Problem> {
-    let mut interval = CHECK_INTERVAL_MIN;
+    let mut backoff = BACKOFF;
     let mut has_waited = false;
     while is_undecided(partition, class, object)? {
         has_waited = true;
@@ -35,8 +32,7 @@ pub(crate) async fn wait_for_decision(
             let detail = "the object is part of an atomic method whose commit is not decided yet";
             return Err(Problem::not_run(Code::Deadline, detail));
         }
-        sleep(interval).await;
-        interval = (interval * 2).min(CHECK_INTERVAL_MAX);
+        sleep(backoff.next_delay()).await;
     }
     Ok(has_waited)
 }

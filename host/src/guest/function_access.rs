@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use oprc_types::Backoff;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId};
@@ -216,8 +217,9 @@ impl ObjectAccess for FunctionAccess {
             let object = write.object;
             // The write is repeated while the leader of its object is overloaded.
             let send = async move {
-                let mut pause = OVERLOADED_PAUSE;
+                let mut backoff = WRITE_BACKOFF;
                 loop {
+                    let pause = backoff.next_delay();
                     match client.send(&class, Some(&object), op.clone(), until).await {
                         Err(busy)
                             if busy.kind() == Code::Overloaded
@@ -225,7 +227,6 @@ impl ObjectAccess for FunctionAccess {
                         answer => return answer,
                     }
                     sleep(pause).await;
-                    pause = (2 * pause).min(PAUSE_MAX);
                 }
             };
 
@@ -277,8 +278,8 @@ impl ObjectAccess for FunctionAccess {
     }
 }
 
-/// The pause between the attempts of a write doubles up to this.
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+/// The pauses between the attempts of a write.
+const WRITE_BACKOFF: Backoff = Backoff::new(OVERLOADED_PAUSE, Duration::from_millis(320));
 
 fn revision(client: &ObjectClient, class: &ClassName, class_id: ClassId) -> Result<u64, Problem> {
     let catalog = client.catalog();

@@ -16,6 +16,7 @@
 use std::time::Duration;
 
 use oprc_odgm::{MessageKind, ReadyKey, SettleAction, SettleMessage, shortened_problem};
+use oprc_types::Backoff;
 use oprc_types::catalog::{ClassLimits, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{
@@ -33,10 +34,8 @@ use crate::problems::is_transient;
 /// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the
 /// class's `wall_ms`.
 const WAIT_MAX: Duration = Duration::from_mins(1);
-/// The pause after the first failure. Each further failure doubles it.
-const BACKOFF_MS_MIN: u64 = 200;
-/// The longest pause between two attempts.
-const BACKOFF_MS_MAX: u64 = 5 * 60_000;
+/// The pauses between the attempts of a message.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_mins(5));
 /// The longest pause between two replays. The object is locked meanwhile.
 const REPLAY_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// The pause after the host had no disk space.
@@ -109,7 +108,7 @@ pub(crate) fn is_past_deadline(since_ms: u64, now_ms: u64) -> bool {
 
 /// The pause after a failure that followed `earlier` ones.
 pub(crate) fn backoff(earlier: u32) -> Duration {
-    Duration::from_millis(backoff_ms(earlier))
+    BACKOFF.delay(earlier)
 }
 
 /// Like [`backoff`], between the replays of a turn.
@@ -182,7 +181,7 @@ pub(crate) fn decide_retry(
         Code::Deadline if problem.execution() == Execution::NotRun => None,
         Code::Overloaded | Code::NoWorker => Some(retry(
             SettleAction::Postpone,
-            problem.retry_after_ms.max(BACKOFF_MS_MIN),
+            problem.retry_after_ms.max(backoff_ms(0)),
         )),
         Code::DiskFull => Some(retry(SettleAction::Postpone, DISK_FULL_PAUSE_MS)),
         Code::Suspended => Some(retry(SettleAction::Postpone, SUSPENDED_PAUSE_MS)),
@@ -270,8 +269,7 @@ pub(crate) fn settle(ready: ReadyKey, action: SettleAction) -> SettleMessage {
 
 /// The pause before the next attempt, after `attempts` earlier failures.
 fn backoff_ms(attempts: u32) -> u64 {
-    let doubled = 1u64.checked_shl(attempts).unwrap_or(u64::MAX);
-    BACKOFF_MS_MIN.saturating_mul(doubled).min(BACKOFF_MS_MAX)
+    BACKOFF.delay(attempts).as_millis() as u64
 }
 
 #[cfg(test)]
@@ -503,7 +501,7 @@ mod tests {
     #[test]
     fn pauses_double_up_to_a_limit() {
         assert_eq!([0, 1, 2, 7].map(backoff_ms), [200, 400, 800, 25_600]);
-        assert_eq!([11, 63, 64, u32::MAX].map(backoff_ms), [BACKOFF_MS_MAX; 4]);
+        assert_eq!([11, 63, 64, u32::MAX].map(backoff_ms), [300_000; 4]);
         assert_eq!([7, 8].map(replay_backoff), [backoff(7), REPLAY_BACKOFF_MAX]);
     }
 

@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_mesh::cluster_client::{Attempts, Candidates, Idempotency};
 use oprc_telemetry::failpoint::failpoint;
+use oprc_types::Backoff;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{Deliver, Delivered};
@@ -31,9 +32,8 @@ const DELIVER_MS: u64 = 5_000;
 /// Messages that one entry deletes from the outbox.
 const TRIM_MAX: usize = 1_024;
 
-/// Pause after the first failed delivery. It doubles with each further failure.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The pauses after failed deliveries.
+const BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 
 /// What the relays of a host have in common.
 pub(crate) struct RelayContext {
@@ -55,7 +55,7 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
             Ok(partitions) => partitions,
             Err(error) => {
                 tracing::warn!(partition = partition.id().0, %error, "cannot read the outbox");
-                sleep(PAUSE_MAX).await;
+                sleep(BACKOFF.max()).await;
                 Vec::new()
             }
         };
@@ -101,15 +101,14 @@ impl OutboxRelay<'_> {
     /// Returns the partition when its outbox is empty, with its leader if that has answered the
     /// last request.
     async fn run(mut self) -> (PartitionId, Option<NodeId>) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         loop {
-            match self.deliver_all(&mut pause).await {
+            match self.deliver_all(&mut backoff).await {
                 Ok(()) => return (self.to_partition, self.leader.filter(|_| self.has_reply)),
                 Err(problem) => {
                     let from = self.partition.id();
                     tracing::debug!(from = from.0, to = self.to_partition.0, %problem, "messages are delayed");
-                    sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }
@@ -117,7 +116,7 @@ impl OutboxRelay<'_> {
 
     /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is
     /// deleted.
-    async fn deliver_all(&mut self, pause: &mut Duration) -> Result<(), Problem> {
+    async fn deliver_all(&mut self, backoff: &mut Backoff) -> Result<(), Problem> {
         let partition = self.partition;
         let to_partition = self.to_partition;
         let stored = partition.messages();
@@ -154,7 +153,7 @@ impl OutboxRelay<'_> {
             // Below `trimmed`, the receiver has lost messages that it had accepted.
             accepted = high_water_mark?.max(trimmed);
             if accepted > before {
-                *pause = PAUSE_MIN;
+                backoff.reset();
                 self.attempts = self.context.peers.attempts();
             }
             failpoint("before-trim");

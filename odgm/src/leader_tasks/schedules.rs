@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use oprc_types::Backoff;
 use oprc_types::catalog::{CatalogView, Class, ClassList, Schedule};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::PartitionId;
@@ -26,9 +27,8 @@ use crate::records::{Message, MessageOperation, RunSchedule};
 const SLEEP_MAX: Duration = Duration::from_secs(30);
 /// Schedules of a partition that are decided at the same time.
 const CONCURRENT_MAX: usize = 8;
-/// Pause after a failure, and while too many runs wait. It doubles with each further attempt.
-const RETRY_MS_MIN: u64 = 1_000;
-const RETRY_MS_MAX: u64 = 16_000;
+/// The pauses after failures, and while too many runs wait.
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 16_000);
 
 /// A schedule that the partition runs, and when it needs the next decision.
 struct Planned {
@@ -41,6 +41,7 @@ struct Planned {
     due_ms: u64,
     /// The pause before `due_ms` if the last attempt has failed; otherwise 0.
     retry_ms: u64,
+    backoff: Backoff,
 }
 
 /// Runs the schedules of a partition until the future is dropped. Run it only while this host leads
@@ -102,6 +103,7 @@ fn plan(partition: PartitionId, view: &CatalogView, class: &Arc<Class>) -> Vec<P
                 start_ms,
                 due_ms: 0,
                 retry_ms: 0,
+                backoff: BACKOFF,
             }),
             // A newer version of oprc can know more time zones.
             Err(error) => {
@@ -134,7 +136,7 @@ impl Planned {
 
     /// Records that a decision has had no effect.
     fn retry_later(&mut self, now_ms: u64) {
-        self.retry_ms = (2 * self.retry_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+        self.retry_ms = self.backoff.next_delay().as_millis() as u64;
         self.due_ms = now_ms + self.retry_ms;
     }
 
@@ -154,6 +156,7 @@ impl Planned {
                 // A schedule that makes up for missed times goes behind the others that are due.
                 self.due_ms = next_ms.unwrap_or(u64::MAX).max(partition.now_ms());
                 self.retry_ms = 0;
+                self.backoff.reset();
             }
             Err(problem) => {
                 tracing::debug!(class = %self.class.name, schedule = %self.schedule.name, %problem, "a schedule is delayed");
@@ -220,8 +223,9 @@ mod tests {
             start_ms: 0,
             due_ms: 0,
             retry_ms: 0,
+            backoff: BACKOFF,
         };
-        for pause_ms in [1_000, 2_000, 4_000, 8_000, RETRY_MS_MAX, RETRY_MS_MAX] {
+        for pause_ms in [1_000, 2_000, 4_000, 8_000, 16_000, 16_000] {
             planned.retry_later(5);
             assert!(!planned.is_due(4 + pause_ms) && planned.is_due(5 + pause_ms));
             assert!(planned.is_due(4), "the clock was set back");

@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_mesh::PeerNetwork;
+use oprc_types::Backoff;
 use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::id::{GroupId, NodeId};
 use oprc_types::limits::MIB_U64;
@@ -44,9 +45,8 @@ pub(crate) const SPACE_RETRY: Duration = Duration::from_secs(1);
 /// The space that a start needs besides that for the write buffers.
 const START_BYTES: u64 = 32 * MIB_U64;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-/// The pause between two requests for permits doubles up to this, because each one wakes all
-/// groups.
-const RETRY_MAX: Duration = Duration::from_secs(8);
+/// The pauses between requests for permits grow, because each request wakes all groups.
+const PERMIT_BACKOFF: Backoff = Backoff::new(CHECK_INTERVAL, Duration::from_secs(8));
 /// How long a host that was started without others waits for one to connect.
 const CONTACT_MAX: Duration = Duration::from_secs(3);
 
@@ -124,19 +124,19 @@ impl FaultRecovery {
         while self.poison.damage().is_none() {
             sleep(CHECK_INTERVAL).await;
         }
-        let mut pause = CHECK_INTERVAL;
+        let mut backoff = PERMIT_BACKOFF;
         let permits = loop {
+            let pause = backoff.next_delay();
             // At random, because two hosts that go offline together may both get no permit.
             sleep(pause + pause * (random_id() % 100) as u32 / 100).await;
             match self.go_offline_with_permits().await {
                 Ok(permits) => break permits,
-                Err(groups) if pause == RETRY_MAX / 2 => tracing::error!(
+                Err(groups) if pause == backoff.max() / 2 => tracing::error!(
                     ?groups,
                     "this host keeps its damaged files until these groups have a leader and a majority without it"
                 ),
                 Err(_) => {}
             }
-            pause = RETRY_MAX.min(pause * 2);
         };
         let dir = self.dir.clone();
         if let Err(error) = blocking(move || dir.schedule_rebuild(&permits))

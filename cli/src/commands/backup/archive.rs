@@ -14,6 +14,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_gateway::documents::{GroupStateDocument, RestorePointDocument};
+use oprc_types::Backoff;
 use oprc_types::id::{Digest, GroupId};
 use reqwest::Method;
 use serde_json::json;
@@ -418,8 +419,7 @@ impl Archiver {
 /// The pause before a round. It doubles with each backup that ended in a gap, because the round
 /// begins with another backup.
 fn pause(interval: Duration, backups_with_gap: u32) -> Duration {
-    let doubled = interval.saturating_mul(2_u32.saturating_pow(backups_with_gap));
-    doubled.min(BACKUP_PAUSE_MAX).max(interval)
+    Backoff::new(interval, BACKUP_PAUSE_MAX.max(interval)).delay(backups_with_gap)
 }
 
 /// Whether a group can have come from one state to another. It cannot if its hosts have started

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
+use oprc_types::Backoff;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use tokio::time::{Instant, timeout};
@@ -26,7 +27,7 @@ use crate::peer_network::PeerNetwork;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a sick host has for its answer. It doubles whenever it has run out, so that a
 /// request gets through if only a sick and slow host can serve it.
-const GRACE_MIN: Duration = Duration::from_millis(300);
+const GRACE: Backoff = Backoff::new(Duration::from_millis(300), Duration::MAX);
 
 /// The hosts that can serve a request, as far as its sender knows.
 #[derive(Debug, Clone)]
@@ -44,7 +45,8 @@ pub struct Attempts<'a> {
     offset: usize,
     /// The hosts that have had their turn in this round.
     chosen: BTreeSet<NodeId>,
-    grace: Duration,
+    /// How often the [`GRACE`] has run out.
+    expired_graces: u32,
 }
 
 impl<'a> Attempts<'a> {
@@ -59,7 +61,7 @@ impl<'a> Attempts<'a> {
             network,
             offset,
             chosen: BTreeSet::new(),
-            grace: GRACE_MIN,
+            expired_graces: 0,
         }
     }
 
@@ -106,8 +108,10 @@ impl<'a> Attempts<'a> {
             waited += CHECK_INTERVAL;
             match candidates() {
                 Candidates::Leader(leader) if leader != host => break "another host leads now",
-                Candidates::AnyOf(all) if waited >= self.grace && self.is_worse(host, &all) => {
-                    self.grace = self.grace.saturating_mul(2);
+                Candidates::AnyOf(all)
+                    if waited >= GRACE.delay(self.expired_graces) && self.is_worse(host, &all) =>
+                {
+                    self.expired_graces += 1;
                     break "is unhealthy";
                 }
                 Candidates::Leader(_) | Candidates::AnyOf(_) => {}

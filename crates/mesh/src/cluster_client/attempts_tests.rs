@@ -93,7 +93,7 @@ async fn sick_host_gets_more_time_with_each_attempt() {
     let mesh = mesh(&[1]).await;
     let mut attempts = Attempts::new(&mesh);
     for succeeds in [false, false, true] {
-        let response = sleep(3 * GRACE_MIN);
+        let response = sleep(3 * GRACE.delay(0));
         let result = attempts.wait(NodeId(1), Idempotency::Safe, any_host, response);
         assert_eq!(result.await.is_ok(), succeeds);
     }

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use oprc_types::Backoff;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 
-/// The first pause between attempts. It doubles with each failure.
-const BACKOFF_MS_MIN: u64 = 2;
-const BACKOFF_MS_MAX: u64 = 100;
+/// The pauses between attempts.
+const BACKOFF: Backoff = Backoff::from_millis(2, 100);
 /// Redirects to a leader that are followed without a pause. More of them mean that the leader is
 /// changing.
 const IMMEDIATE_REDIRECTS_MAX: u32 = 2;
@@ -197,11 +197,8 @@ fn decide(attempt: FailedAttempt, error: AttemptError) -> RetryDecision {
             problem
         }
     };
-    let pause = Duration::from_millis(
-        problem
-            .retry_after_ms
-            .max(backoff_ms(attempt.earlier_failures)),
-    );
+    let retry_after = Duration::from_millis(problem.retry_after_ms);
+    let pause = retry_after.max(BACKOFF.delay(attempt.earlier_failures));
     // a host that does not know the class yet will learn of it: that is no sign of a lost majority
     let searches = attempt.since_first_failure < Duration::from_millis(SEARCH_MS_MAX)
         || problem.kind() == Code::StaleClass;
@@ -253,11 +250,6 @@ fn may_have_run(problem: &Problem) -> bool {
         problem.kind(),
         Code::Unavailable | Code::NoQuorum | Code::Deadline | Code::Internal
     ) && problem.execution() != Execution::NotRun
-}
-
-fn backoff_ms(earlier_failures: u32) -> u64 {
-    let factor = 1u64.checked_shl(earlier_failures).unwrap_or(u64::MAX);
-    BACKOFF_MS_MIN.saturating_mul(factor).min(BACKOFF_MS_MAX)
 }
 
 /// Sets the execution of the final error, where the host or the mesh left it unspecified or an

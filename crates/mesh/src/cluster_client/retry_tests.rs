@@ -138,13 +138,13 @@ fn pauses_grow_to_the_maximum_and_end_before_the_deadline() {
             panic!("{failures}")
         };
         assert!(
-            pause >= last && pause <= Duration::from_millis(BACKOFF_MS_MAX),
+            pause >= last && pause <= BACKOFF.max(),
             "{failures}: {pause:?}"
         );
         last = pause;
     }
     let late = FailedAttempt {
-        time_left: Duration::from_millis(BACKOFF_MS_MAX),
+        time_left: BACKOFF.max(),
         ..attempt(Idempotency::Safe, 9)
     };
     assert_eq!(

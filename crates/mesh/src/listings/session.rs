@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
+use oprc_types::Backoff;
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
@@ -20,11 +20,10 @@ use uuid::Uuid;
 /// After this many conflicts, a run reserves what it reads.
 const CONFLICTS_BEFORE_RESERVING: u32 = 3;
 /// A reservation lasts this long, beyond twice the time of the last attempt. The time doubles with
-/// each further conflict, up to [`DOUBLINGS_MAX`] times.
-const RESERVATION_MS: u64 = 40;
-const DOUBLINGS_MAX: u32 = 5;
-/// The backoff after a conflict is a random time up to this many milliseconds.
-const BACKOFF_MS_MAX: u64 = 32;
+/// each further conflict.
+const RESERVATION: Backoff = Backoff::from_millis(40, 1_280);
+/// The backoff after a conflict, with full jitter.
+const BACKOFF: Backoff = Backoff::from_millis(1, 32);
 
 /// The id of a read that no leader remembers.
 const INVALID_READ: u64 = 1;
@@ -184,12 +183,10 @@ impl Contention {
         self.conflicts += 1;
         if let Some(doublings) = self.conflicts.checked_sub(CONFLICTS_BEFORE_RESERVING) {
             let attempt_ms = self.resumed_at.map_or(0, |at| at.elapsed().as_millis());
-            self.reserve_ms =
-                2 * attempt_ms as u64 + (RESERVATION_MS << doublings.min(DOUBLINGS_MAX));
+            self.reserve_ms = (2 * attempt_ms + RESERVATION.delay(doublings).as_millis()) as u64;
         }
 
-        let longest_ms = BACKOFF_MS_MAX.min(2_u64.saturating_pow(self.conflicts - 1));
-        let backoff = Duration::from_millis((random >> 32) % longest_ms);
+        let backoff = BACKOFF.jittered_delay(self.conflicts - 1, random >> 32);
         if Instant::now() + backoff >= deadline {
             let detail = "other calls kept changing what this call reads, until its deadline";
             return Err(Problem::not_run(Code::Deadline, detail));

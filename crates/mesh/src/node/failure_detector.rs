@@ -16,14 +16,14 @@ use super::mesh_node::{CatalogSource, MeshNode};
 use super::peer_processes::PeerProcesses;
 use crate::routing::peer_routes::PeerRoute;
 use crate::transport::half_open_links::{CHECK_INTERVAL, HalfOpenLinkDetector};
+use oprc_types::Backoff;
 use oprc_types::id::NodeId;
 
-/// How long the first ping waits for its answer. The time doubles with each failure ...
-const PING_MS_MIN: u64 = 250;
-/// ... up to this. A host that stops answering is lost after one pause and [`MISSED_PINGS_MAX`]
-/// such pings, which is 4.5 s. That leaves time for a detour within the 5 s after which writes must
-/// go on.
-const PING_MS_MAX: u64 = 1_750;
+/// How long a ping waits for its answer. The time doubles with each failure, and is the longest one
+/// once the host has answered. A host that stops answering is lost after one pause and
+/// [`MISSED_PINGS_MAX`] such pings, which is 4.5 s. That leaves time for a detour within the 5 s
+/// after which writes must go on.
+const PING_TIMEOUT: Backoff = Backoff::from_millis(250, 1_750);
 /// A host counts as sick from this age of a ping until it answers one. This is well above the
 /// longest round trip that a cluster supports.
 const PING_OVERDUE: Duration = Duration::from_millis(750);
@@ -35,8 +35,7 @@ const FIRST_CATALOG_INTERVAL_MS: u64 = 100;
 const CATALOG_INTERVAL_MS: u64 = 5_000;
 /// How long a read of the catalog may take. The time doubles after each timeout: otherwise a large
 /// change would never pass a slow link, and no revocation after it.
-const CATALOG_TIMEOUT_MIN: Duration = Duration::from_secs(2);
-const CATALOG_TIMEOUT_MAX: Duration = Duration::from_mins(1);
+const CATALOG_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(1));
 /// Failed pings in a row after which the host counts as lost, even if its token exists.
 const MISSED_PINGS_MAX: u32 = 2;
 /// How long a direct link may be silent although the token exists, if this process reaches no
@@ -67,15 +66,15 @@ struct PingResult {
 
 impl FailureDetector {
     pub(super) async fn run(self, own: Weak<MeshNode>) {
-        let mut ping_ms = PING_MS_MIN;
+        let mut ping_timeout = PING_TIMEOUT.delay(0);
         let mut missed_pings = 0;
         let mut catalog_read: Option<Instant> = None;
-        let mut catalog_timeout = CATALOG_TIMEOUT_MIN;
+        let mut catalog_timeouts = 0;
         let mut silent_since = None;
         let mut is_foreign = false;
         loop {
             let Some(own) = own.upgrade() else { return };
-            let ping = self.ping(&own, Duration::from_millis(ping_ms)).await;
+            let ping = self.ping(&own, ping_timeout).await;
             missed_pings = if ping.answered_by.is_some() {
                 0
             } else {
@@ -93,10 +92,10 @@ impl FailureDetector {
                 renew_session(&own);
             }
             if ping.answered_by.is_some() {
-                ping_ms = PING_MS_MAX;
+                ping_timeout = PING_TIMEOUT.max();
                 let interval = Duration::from_millis(CATALOG_INTERVAL_MS);
                 if catalog_read.is_none_or(|read| read.elapsed() >= interval) {
-                    let source = self.read_catalog(&own, &mut catalog_timeout).await;
+                    let source = self.read_catalog(&own, &mut catalog_timeouts).await;
                     let is_final = matches!(
                         source,
                         CatalogSource::OwnCluster | CatalogSource::OtherCluster
@@ -129,24 +128,25 @@ impl FailureDetector {
                     catalog_read = None;
                 }
             } else {
-                ping_ms = (2 * ping_ms).min(PING_MS_MAX);
+                ping_timeout = ping_timeout.max(PING_TIMEOUT.delay(missed_pings));
                 drop(own);
                 sleep_until(ping.deadline).await; // the ping may have failed at once
             }
         }
     }
 
-    /// Reads the catalog within `timeout`, and sets the timeout of the next read.
-    async fn read_catalog(&self, own: &MeshNode, timeout: &mut Duration) -> CatalogSource {
-        let deadline = Instant::now() + *timeout;
+    /// Reads the catalog. `timeouts` counts the reads that have timed out since the last response.
+    async fn read_catalog(&self, own: &MeshNode, timeouts: &mut u32) -> CatalogSource {
+        let timeout = CATALOG_TIMEOUT.delay(*timeouts);
+        let deadline = Instant::now() + timeout;
         let source = own.read_catalog_from(self.node, None, deadline).await;
         if source != CatalogSource::Silent {
-            *timeout = CATALOG_TIMEOUT_MIN;
+            *timeouts = 0;
         } else if Instant::now() >= deadline {
-            if *timeout > CATALOG_TIMEOUT_MIN {
+            if *timeouts > 0 {
                 tracing::warn!(host = %self.node, ?timeout, "reading the catalog times out: keys and classes may be out of date");
             }
-            *timeout = CATALOG_TIMEOUT_MAX.min(2 * *timeout);
+            *timeouts += 1;
         }
         source
     }

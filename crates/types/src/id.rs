@@ -347,12 +347,9 @@ impl FromStr for Digest {
     type Err = IdError;
     fn from_str(text: &str) -> Result<Self, IdError> {
         let mut bytes = [0; 32];
-        if text.len() != 64 || !text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')) {
+        let is_lower_case = !text.contains(char::is_uppercase);
+        if !is_lower_case || hex::decode_to_slice(text, &mut bytes).is_err() {
             return Err(digest_error(text));
-        }
-        for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
-            let pair = std::str::from_utf8(pair).map_err(|_| digest_error(text))?;
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| digest_error(text))?;
         }
         Ok(Self(bytes))
     }
@@ -360,7 +357,7 @@ impl FromStr for Digest {
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

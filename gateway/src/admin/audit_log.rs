@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::requests::send;
-use super::text::{hex, non_empty};
+use super::text::non_empty;
 use crate::context::Context;
 use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Query, other_listing};
@@ -69,7 +69,7 @@ impl From<AuditRecord> for AuditRecordDocument {
             key: non_empty(operation.key),
             host: (operation.host > 0).then(|| NodeId(operation.host).to_string()),
             version: Some(record.version).filter(|version| *version > 0),
-            digest: non_empty(hex(&record.digest)),
+            digest: non_empty(hex::encode(&record.digest)),
             details: serde_json::from_str(&operation.details).ok(),
         }
     }

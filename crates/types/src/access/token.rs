@@ -43,11 +43,7 @@ pub struct Token {
 impl Token {
     /// Creates a token from random numbers.
     pub fn new(id: u64, secret: [u8; 32]) -> Self {
-        use fmt::Write as _;
-        let mut text = format!("{TOKEN_PREFIX}{id:016x}_");
-        for byte in secret {
-            let _ = write!(text, "{byte:02x}"); // writing to a String cannot fail
-        }
+        let text = format!("{TOKEN_PREFIX}{id:016x}_{}", hex::encode(secret));
         Self { id, text }
     }
 

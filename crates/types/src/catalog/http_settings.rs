@@ -1,5 +1,7 @@
 //! What the table `[class.http]` of a manifest says about the HTTP requests to a class.
 
+use percent_encoding::percent_decode_str;
+
 use crate::path_segment::SEPARATORS;
 
 /// How often a path is percent-decoded to find its dot segments. A path with more layers of
@@ -51,7 +53,7 @@ impl HttpSettings {
 fn stays_in_folder(path: &str) -> bool {
     let mut path = path.to_owned();
     for _ in 0..=DECODINGS_MAX {
-        let decoded = decode_ascii(&path);
+        let decoded = percent_decode_str(&path).decode_utf8_lossy().into_owned();
         if decoded == path {
             return !path.contains(|c: char| c.is_ascii_control())
                 && !path.split(SEPARATORS).any(|part| part.starts_with(".."));
@@ -59,23 +61,6 @@ fn stays_in_folder(path: &str) -> bool {
         path = decoded;
     }
     false
-}
-
-/// Decodes the percent-encoded ASCII characters, and keeps everything else.
-fn decode_ascii(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut decoded = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let digits = part.get(..2);
-        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        let (first, rest) = match byte {
-            Some(byte) if byte.is_ascii() => (char::from(byte), &part[2..]),
-            _ => ('%', part),
-        };
-        decoded.push(first);
-        decoded.push_str(rest);
-    }
-    decoded
 }
 
 #[cfg(test)]
@@ -110,6 +95,7 @@ mod tests {
             "/app/a%2f..%2f..%2fadmin",
             "/app/a\\..\\..\\admin",
             "/app/..;/admin",
+            "/app/%C3%2f%2e./admin",
             "/app/.%09./admin",
             "/app/%252e%25%32%65/admin",
             "/app/%252525252e./admin",

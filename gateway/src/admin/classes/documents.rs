@@ -18,7 +18,7 @@ use utoipa::openapi::{ObjectBuilder, Type};
 
 use super::exposure::{ExposureDocument, public_part};
 use super::indexes::IndexDocument;
-use crate::admin::text::{hex, non_empty};
+use crate::admin::text::non_empty;
 use crate::auth::Caller;
 
 /// A version of a class.
@@ -58,7 +58,7 @@ impl CanaryDocument {
         let canary = class.canary.as_ref()?;
         Some(Self {
             version: canary.class.version,
-            digest: hex(&canary.class.digest),
+            digest: hex::encode(&canary.class.digest),
             share: canary.percent,
             deployed_at_ms: canary.class.deployed_at_ms,
         })
@@ -70,7 +70,7 @@ impl From<&Class> for ClassSummary {
         Self {
             class: class.name.clone(),
             version: class.version,
-            digest: hex(&class.digest),
+            digest: hex::encode(&class.digest),
             deployed_at_ms: class.deployed_at_ms,
             canary: CanaryDocument::new(class),
         }
@@ -231,7 +231,7 @@ impl ClassDocument {
             doc: non_empty(class.doc.clone()),
             interface: (settings.exports.as_ref()).and_then(|it| it.interface.clone()),
             version: class.version,
-            digest: hex(&class.digest),
+            digest: hex::encode(&class.digest),
             deployed_at_ms: class.deployed_at_ms,
             grid: class.grid.clone(),
             grid_selector: view

@@ -22,7 +22,6 @@ use tokio::time::sleep;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::admin::requests::ask_hosts;
-use crate::admin::text::hex;
 use crate::audit::record;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
@@ -177,7 +176,7 @@ pub(super) async fn take_states(
         time_ms: catalog.time_ms,
         cluster_version: catalog.cluster_version,
         groups: groups.into_values().collect(),
-        components: catalog.components.iter().map(|bytes| hex(bytes)).collect(),
+        components: catalog.components.iter().map(hex::encode).collect(),
     })
 }
 

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::admin::classes::exposure::ExposureDocument;
-use crate::admin::text::{hex, non_empty};
+use crate::admin::text::non_empty;
 use crate::auth::Caller;
 use crate::error::ProblemDocument;
 
@@ -105,7 +105,7 @@ fn changes(mut before: Settings, mut after: Settings) -> Vec<SettingChange> {
 
 fn settings(class: &Class) -> Settings {
     let settings = &class.settings;
-    let mut texts = BTreeMap::from([("component".to_owned(), hex(&class.digest))]);
+    let mut texts = BTreeMap::from([("component".to_owned(), hex::encode(&class.digest))]);
     for method in class.described_methods() {
         let schema = method.parsed_schema();
         let mut text = schema.to_string();

@@ -7,7 +7,6 @@ use utoipa::ToSchema;
 
 use crate::admin::classes::documents::{MethodDocument, methods};
 use crate::admin::classes::exposure::ExposureDocument;
-use crate::admin::text::hex;
 use crate::auth::Caller;
 
 /// The result of a deployment.
@@ -75,7 +74,7 @@ impl DeployResult {
         Self {
             class: class.name.clone(),
             version: class.version,
-            digest: hex(&class.digest),
+            digest: hex::encode(&class.digest),
             generic: class.generic,
             serves_http: class.serves_http,
             exposure: ExposureDocument::new(class, reader),

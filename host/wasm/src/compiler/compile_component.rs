@@ -250,7 +250,6 @@ mod tests {
         let digest = Digest::of(&component);
         let mut output = cache.begin(&digest).unwrap();
         output
-            .file
             .write_all(&machine_code(&component, dir.path(), None).unwrap())
             .unwrap();
         let code = cache.put(&digest, output).unwrap();

@@ -20,11 +20,11 @@ use std::sync::{Arc, Once};
 use oprc_types::id::Digest;
 use oprc_types::limits::KIB;
 use sha2::{Digest as _, Sha256};
+use tempfile::NamedTempFile;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use super::function_cache;
-use super::temporary_file::TemporaryFile;
 use crate::engine_config::code_version;
 use crate::error::error_chain;
 use crate::value::TypeNames;
@@ -94,21 +94,21 @@ impl CompiledCache {
     }
 
     /// Creates the file into which a compiler writes the [`file_content`] of a component.
-    pub(super) fn begin(&self, digest: &Digest) -> io::Result<TemporaryFile> {
+    pub(super) fn begin(&self, digest: &Digest) -> io::Result<NamedTempFile> {
         create_private_dir(&self.dir)?; // operators may delete it while the host runs
-        let output = TemporaryFile::beside(&self.path(digest))?;
+        let output = create_unfinished(&self.path(digest))?;
         // A full disk should fail now, and not after the compilation. The compiler overwrites this
         // byte.
-        output.file.write_all_at(&[0], 0)?;
+        output.as_file().write_all_at(&[0], 0)?;
         Ok(output)
     }
 
     /// Stores the complete output of a compiler. There is no fsync: the checksum detects a file
     /// that a crash left incomplete.
-    pub(super) fn put(&self, digest: &Digest, output: TemporaryFile) -> io::Result<CompiledCode> {
-        let code = verify(output.file.try_clone()?)?;
+    pub(super) fn put(&self, digest: &Digest, output: NamedTempFile) -> io::Result<CompiledCode> {
+        let code = verify(output.as_file().try_clone()?)?;
         // An operator may have deleted the directory. The open file is still usable.
-        if let Err(error) = output.rename(&self.path(digest)) {
+        if let Err(error) = output.persist(self.path(digest)) {
             tracing::warn!(%digest, %error, "cannot store compiled code");
         }
         Ok(code)
@@ -129,6 +129,20 @@ impl CompiledCache {
 /// Creates a directory that only this user can access, unless it exists.
 fn create_private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
+/// Creates a temporary file whose name is that of `path` with the extension `ID.new`. The file is
+/// locked while it is open, so that [`CompiledCache::open`] in another process keeps it.
+pub(super) fn create_unfinished(path: &Path) -> io::Result<NamedTempFile> {
+    let mut prefix = path.file_stem().unwrap_or_default().to_owned();
+    prefix.push(".");
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let file = tempfile::Builder::new()
+        .prefix(&prefix)
+        .suffix(".new")
+        .tempfile_in(dir)?;
+    file.as_file().lock()?;
+    Ok(file)
 }
 
 /// Whether a cache has created a file with this name, and it is unfinished or of another engine

@@ -18,9 +18,8 @@ use oprc_types::wire::{ChunkRead, ChunkStored, PutChunk};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
-use uuid::Uuid;
+use tempfile::NamedTempFile;
 
-use super::temporary_file::TemporaryFile;
 use crate::error::{blocking, internal};
 
 /// Concurrent uploads. A further one of a client replaces an idle upload, or is rejected with
@@ -58,7 +57,7 @@ type UploadKey = (Digest, String);
 /// An unfinished upload. Dropping it deletes its file, unless the file was renamed to the
 /// component.
 struct Upload {
-    output: TemporaryFile,
+    output: NamedTempFile,
     hash: Sha256,
     size: u64,
     written: u64,
@@ -288,9 +287,9 @@ impl ComponentStore {
             return Err(Problem::new(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
         }
         drop(uploads);
-        let name = format!("{UPLOAD_PREFIX}{}", Uuid::new_v4());
         Ok(Upload {
-            output: TemporaryFile::create(self.0.dir.join(name)).map_err(disk_problem)?,
+            output: NamedTempFile::with_prefix_in(UPLOAD_PREFIX, &self.0.dir)
+                .map_err(disk_problem)?,
             hash: Sha256::new(),
             size,
             written: 0,
@@ -306,8 +305,8 @@ impl ComponentStore {
             let detail = "the uploaded component has another digest than announced";
             return Err(Problem::new(Code::Invalid, detail));
         }
-        output.file.sync_all().map_err(disk_problem)?;
-        output.rename(&self.path(digest)).map_err(disk_problem)?;
+        output.as_file().sync_all().map_err(disk_problem)?;
+        output.persist(self.path(digest)).map_err(disk_problem)?;
         sync_dir(&self.0.dir).map_err(disk_problem)?;
         self.0.damaged.lock().remove(digest);
         Ok(())
@@ -368,7 +367,7 @@ impl Upload {
             );
             return Err(out_of_order(detail));
         }
-        let file = &mut self.output.file;
+        let file = self.output.as_file_mut();
         file.write_all(&chunk.data).map_err(disk_problem)?;
         self.hash.update(&chunk.data);
         self.written = end;

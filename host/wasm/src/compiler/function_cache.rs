@@ -23,10 +23,11 @@ use oprc_types::id::Digest;
 use oprc_types::limits::KIB;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
+use tempfile::NamedTempFile;
 use wasmparser::{Parser, Payload};
 use wasmtime::CacheStore;
 
-use super::temporary_file::TemporaryFile;
+use super::compiled_cache::create_unfinished;
 
 pub(super) const EXTENSION: &str = "functions";
 /// A smaller module compiles in less than a second.
@@ -41,7 +42,7 @@ const HEADER_BYTES: usize = 2 * HASH_BYTES + size_of::<u32>();
 pub(super) enum FunctionCache {
     Reading(File, HashMap<Vec<u8>, Entry>),
     /// The file gets its path when the compilation has succeeded. It is dropped if a write fails.
-    Writing(Mutex<Option<TemporaryFile>>, PathBuf),
+    Writing(Mutex<Option<NamedTempFile>>, PathBuf),
 }
 
 #[derive(Debug)]
@@ -58,7 +59,7 @@ impl FunctionCache {
         let code = largest_code(component).filter(|code| code.len() >= CODE_BYTES_MIN)?;
         let path = dir.join(format!("{code_version}-{}.{EXTENSION}", Digest::of(code)));
         Self::read(&path).ok().or_else(|| {
-            let file = TemporaryFile::beside(&path).ok()?;
+            let file = create_unfinished(&path).ok()?;
             Some(Self::Writing(Mutex::new(Some(file)), path))
         })
     }
@@ -91,7 +92,7 @@ impl FunctionCache {
         if let Self::Writing(file, path) = self
             && let Some(file) = file.lock().take()
         {
-            file.rename(path)?;
+            file.persist(path)?;
             let paths = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
             let is_cache = |path: &PathBuf| path.extension() == Some(EXTENSION.as_ref());
             let mut paths: Vec<_> = paths.filter(is_cache).collect();
@@ -122,7 +123,7 @@ impl CacheStore for FunctionCache {
         let length = (value.len() as u32).to_le_bytes();
         let entry = [key, &checksum(key, &value), &length, &value].concat();
         let mut output = output.lock();
-        output.take_if(|output| output.file.write_all(&entry).is_err());
+        output.take_if(|output| output.write_all(&entry).is_err());
         output.is_some()
     }
 }

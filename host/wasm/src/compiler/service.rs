@@ -206,7 +206,7 @@ impl Compiler {
 
         let this = Arc::clone(self);
         let output = blocking(move || this.cache.begin(&digest).map_err(disk_problem)).await?;
-        let mut file = output.file.try_clone().map_err(disk_problem)?;
+        let mut file = output.as_file().try_clone().map_err(disk_problem)?;
         if let CompilerProgram::ChildProcess { program, args } = &self.config.program {
             let request = CompileRequest {
                 digest: digest.to_string(),

@@ -108,12 +108,7 @@ impl SecretKeys {
 impl SecretKey {
     fn parse(line: &str) -> Option<Self> {
         let mut bytes = [0; KEY_BYTES];
-        if line.len() != 2 * KEY_BYTES || !line.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return None;
-        }
-        for (at, byte) in bytes.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&line[2 * at..2 * at + 2], 16).ok()?;
-        }
+        hex::decode_to_slice(line, &mut bytes).ok()?;
         let id = u64::from_be_bytes(*Sha256::digest(bytes).first_chunk()?);
         Some(Self {
             id,

@@ -4,6 +4,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use heck::ToUpperCamelCase as _;
+
 /// Class names have the same limit.
 const CHARS_MAX: usize = 64;
 
@@ -122,8 +124,7 @@ impl ProjectName {
 
     /// The name of the class: `MyCounter` for `my-counter`.
     pub(crate) fn class(&self) -> String {
-        let capital = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
-        self.0.split('-').map(capital).collect()
+        self.0.to_upper_camel_case()
     }
 
     /// Replaces the name `my-class` in a template, in all its forms.

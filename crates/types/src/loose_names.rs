@@ -15,6 +15,16 @@ pub fn identity(name: &str) -> Vec<u8> {
     letters(name).collect()
 }
 
+/// `usage-totals` as `UsageTotals`, for the names of types in schemas and OpenAPI documents. Unlike
+/// the crate `heck`, it keeps the capitals within a word, because generated clients have these names.
+pub fn pascal_case(name: &str) -> String {
+    let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let parts = words.filter_map(|word| word.split_at_checked(1));
+    parts
+        .map(|(first, rest)| first.to_ascii_uppercase() + rest)
+        .collect()
+}
+
 /// Orders names so that all spellings of one name are equal.
 pub fn compare(left: &str, right: &str) -> Ordering {
     letters(left).cmp(letters(right))
@@ -30,4 +40,22 @@ pub fn find<'a, T: Copy>(
     let is_wanted = |item: &T| compare(name_of(*item), wanted).is_eq();
     let mut found = items.into_iter().filter(is_wanted);
     found.next().filter(|_| found.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pascal_case_keeps_capitals_and_drops_all_but_letters_and_digits() {
+        for (name, expected) in [
+            ("usage-totals", "UsageTotals"),
+            ("HTTP-port2", "HTTPPort2"),
+            ("getURL", "GetURL"),
+            ("__größe 2d", "GrE2d"),
+            ("", ""),
+        ] {
+            assert_eq!(pascal_case(name), expected);
+        }
+    }
 }

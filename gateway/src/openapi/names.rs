@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use oprc_types::loose_names::pascal_case;
+
 /// Generators use the name of a schema as the name of a file, whose length is limited.
 const NAME_BYTES_MAX: usize = 100;
 
@@ -29,14 +31,7 @@ impl Names {
 
 /// The name of a `part` of the type or method `whole`, such as `ShapeBigCircle`.
 pub(super) fn name_of_part(whole: &str, part: &str) -> String {
-    let words = [whole, part].map(|name| name.split(|c: char| !c.is_ascii_alphanumeric()));
-    let mut name = String::new();
-    for word in words.into_iter().flatten() {
-        let mut characters = word.chars();
-        name.extend(characters.next().map(|first| first.to_ascii_uppercase()));
-        name.extend(characters);
-    }
-    name
+    pascal_case(whole) + &pascal_case(part)
 }
 
 /// Whether a generator can make a distinct identifier of each of these members or enum cases.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::iter;
 
+use oprc_types::loose_names::pascal_case;
 use oprc_types::wit_types::{DEPTH_MAX, JSON_MEMBER};
 use serde::{Deserialize, Serialize};
 use wasmparser::component_types::{
@@ -295,17 +296,6 @@ fn short_name(interface: &str) -> &str {
     let unversioned = interface.split('@').next().unwrap_or_default();
     let name = unversioned.rsplit('/').next();
     name.filter(|it| it.len() <= NAME_BYTES_MAX).unwrap_or("")
-}
-
-/// `usage-totals` as `UsageTotals`.
-fn pascal_case(name: &str) -> String {
-    let mut result = String::new();
-    for word in name.split(|letter: char| !letter.is_ascii_alphanumeric()) {
-        let mut letters = word.chars();
-        result.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        result.push_str(letters.as_str());
-    }
-    result
 }
 
 #[cfg(test)]

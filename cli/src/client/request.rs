@@ -3,9 +3,11 @@
 
 use std::future::Future;
 use std::mem;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use oprc_gateway::documents::Listing;
 use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
@@ -16,7 +18,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::http_client::{Client, RESPONSE_TIMEOUT, Response, parse_json};
-use super::sse::{self, Event};
+use super::sse::{self, ChunkError, Event};
 use crate::arguments::consistency::Consistency;
 use crate::failure::{Failure, Result, innermost};
 use crate::terminal::{message, output};
@@ -277,35 +279,35 @@ pub(crate) async fn follow_events<'c>(
 /// Reads the events of one connection. Returns why it was interrupted, or `None` if the receiver
 /// has all that it wants.
 async fn read_events(
-    mut response: reqwest::Response,
+    response: reqwest::Response,
     mut receive: impl FnMut(Event) -> Result<bool>,
 ) -> Result<Option<String>> {
-    let mut parser = sse::Parser::default();
-    let too_large = |_| Failure::unexpected("an event is too large");
-    loop {
-        let chunk = match response.chunk().await {
-            Ok(Some(chunk)) => chunk,
-            Ok(None) => return Ok(Some("the stream ended".into())),
-            Err(error) => {
-                let cause = innermost(&error);
+    let mut events = pin!(sse::events(response.bytes_stream()));
+    while let Some(event) = events.next().await {
+        let mut event = match event {
+            Ok(event) => event,
+            Err(sse_stream::Error::Body(error))
+                if matches!(error.downcast_ref(), Some(ChunkError::Connection(_))) =>
+            {
+                let cause = innermost(&*error);
                 return Ok(Some(format!("the connection broke ({cause})")));
             }
+            Err(error) => return Err(Failure::unexpected(innermost(&error))),
         };
-        for mut event in parser.push(&chunk).map_err(too_large)? {
-            if event.name == "end" {
-                let end: Value = parse_json(event.data.as_bytes())?;
-                let detail = end["detail"].as_str().unwrap_or_default();
-                return Ok(Some(format!("the server ended the stream: {detail}")));
-            }
-            // Of the events that a later server adds, only the position counts.
-            if !["", "gap"].contains(&event.name.as_str()) {
-                event.data.clear();
-            }
-            if receive(event)? {
-                return Ok(None);
-            }
+        if event.name == "end" {
+            let end: Value = parse_json(event.data.as_bytes())?;
+            let detail = end["detail"].as_str().unwrap_or_default();
+            return Ok(Some(format!("the server ended the stream: {detail}")));
+        }
+        // Of the events that a later server adds, only the position counts.
+        if !["", "gap"].contains(&event.name.as_str()) {
+            event.data.clear();
+        }
+        if receive(event)? {
+            return Ok(None);
         }
     }
+    Ok(Some("the stream ended".into()))
 }
 
 /// Repeats a request while it fails for a passing reason, for up to `time` after its first failure.

@@ -1,4 +1,8 @@
-//! An incremental parser of Server-Sent Events (HTML standard, section 9.2).
+//! Reads Server-Sent Events (HTML standard, section 9.2), with a limit on the size of an event.
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use sse_stream::SseByteStream;
 
 /// The server sends no event that is larger.
 const EVENT_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -14,63 +18,36 @@ pub(crate) struct Event {
     pub(crate) data: String,
 }
 
-/// Turns the chunks of a stream into events.
-#[derive(Debug, Default)]
-pub(crate) struct Parser {
-    line: Vec<u8>,
-    event: Event,
-    /// Whether a line of the current event was read.
-    has_lines: bool,
-    /// Whether the last byte was a carriage return; a line feed after it does not end another line.
-    after_return: bool,
+/// Why the chunks of a stream end early.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ChunkError {
+    #[error(transparent)]
+    Connection(#[from] reqwest::Error),
+    #[error("an event is too large")]
+    TooLarge,
 }
 
-/// An event is larger than [`EVENT_BYTES_MAX`].
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct TooLarge;
-
-impl Parser {
-    /// Adds a chunk and returns the events that it completes.
-    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Event>, TooLarge> {
-        let mut events = Vec::new();
-        for &byte in chunk {
-            let after_return = std::mem::replace(&mut self.after_return, byte == b'\r');
-            match byte {
-                b'\n' if after_return => {}
-                b'\n' | b'\r' => events.extend(self.end_line()),
-                _ => self.line.push(byte),
-            }
-            if self.line.len() + self.event.data.len() > EVENT_BYTES_MAX {
-                return Err(TooLarge);
-            }
+/// Turns the chunks of a stream into events. [`sse_stream::Error::Body`] holds a [`ChunkError`].
+pub(super) fn events(
+    chunks: impl Stream<Item = reqwest::Result<Bytes>>,
+) -> impl Stream<Item = Result<Event, sse_stream::Error>> {
+    // The decoder has no limit, so the bytes since the last empty line are counted here.
+    let (mut event_bytes, mut previous) = (0, 0);
+    let chunks = chunks.map(move |chunk| {
+        let chunk = chunk?;
+        for &byte in chunk.iter().filter(|byte| **byte != b'\r') {
+            let is_end = [previous, byte] == *b"\n\n";
+            (event_bytes, previous) = (if is_end { 0 } else { event_bytes + 1 }, byte);
         }
-        Ok(events)
-    }
-
-    fn end_line(&mut self) -> Option<Event> {
-        let line = std::mem::take(&mut self.line);
-        let line = String::from_utf8_lossy(&line);
-        if line.is_empty() {
-            let has_lines = std::mem::take(&mut self.has_lines);
-            let event = std::mem::take(&mut self.event);
-            return has_lines.then_some(event);
-        }
-        let (field, value) = line.split_once(':').unwrap_or((&line, ""));
-        let value = value.strip_prefix(' ').unwrap_or(value);
-        self.has_lines = true;
-        match field {
-            "event" => value.clone_into(&mut self.event.name),
-            "id" => self.event.id = Some(value.to_owned()),
-            "data" => {
-                if !self.event.data.is_empty() {
-                    self.event.data.push('\n');
-                }
-                self.event.data.push_str(value);
-            }
-            _ => {} // comments, `retry` and unknown fields
-        }
-        None
-    }
+        (event_bytes <= EVENT_BYTES_MAX)
+            .then_some(chunk)
+            .ok_or(ChunkError::TooLarge)
+    });
+    SseByteStream::new(chunks).map_ok(|block| Event {
+        name: block.event.unwrap_or_default(),
+        id: block.id,
+        data: block.data.unwrap_or_default(),
+    })
 }
 
 #[cfg(test)]
@@ -82,6 +59,16 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "retry: 1000\nid: A\n: watching\n\nid: B\ndata: {\"a\": 1}\n\nevent: gap\r\nid: C\r\ndata: x\r\ndata:y\r\n\r\n\n";
+
+    /// The events of a stream that arrives in chunks of this size, and the cause of its error.
+    pub(super) fn read(stream: &[u8], chunk_bytes: usize) -> Vec<Result<Event, String>> {
+        let chunks = stream
+            .chunks(chunk_bytes)
+            .map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
+        let events = events(futures::stream::iter(chunks));
+        let events = events.map_err(|error| crate::failure::innermost(&error).to_string());
+        futures::executor::block_on(events.collect())
+    }
 
     fn event(name: &str, id: &str, data: &str) -> Event {
         Event {
@@ -99,10 +86,9 @@ mod tests {
             event("gap", "C", "x\ny"),
         ];
         for size in 1..=TEXT.len() {
-            let mut parser = Parser::default();
-            let chunks = TEXT.as_bytes().chunks(size);
-            let events: Vec<_> = chunks
-                .flat_map(|chunk| parser.push(chunk).unwrap())
+            let events: Vec<_> = read(TEXT.as_bytes(), size)
+                .into_iter()
+                .map(Result::unwrap)
                 .collect();
             assert_eq!(events, expected, "in chunks of {size}");
         }
@@ -110,8 +96,19 @@ mod tests {
 
     #[test]
     fn oversized_event_is_rejected() {
-        let mut parser = Parser::default();
-        parser.push(&vec![b'x'; EVENT_BYTES_MAX]).unwrap();
-        assert_eq!(parser.push(b"x"), Err(TooLarge));
+        let mut stream = vec![b'x'; EVENT_BYTES_MAX];
+        assert_eq!(read(&stream, EVENT_BYTES_MAX), []);
+        stream.push(b'x');
+        assert_eq!(
+            read(&stream, EVENT_BYTES_MAX),
+            [Err("an event is too large".into())]
+        );
+    }
+
+    #[test]
+    fn limit_applies_to_each_block_and_not_to_the_stream() {
+        let comment = format!(":{}\r\n\r\n", "x".repeat(EVENT_BYTES_MAX / 2));
+        let stream = comment.repeat(2) + "id: A\n\n";
+        assert_eq!(read(stream.as_bytes(), 4096), [Ok(event("", "A", ""))]);
     }
 }

@@ -3,10 +3,11 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName};
+use axum::http::header::{CACHE_CONTROL, HeaderMap, HeaderName};
+use axum::response::sse::{self, Sse};
 use axum::response::{IntoResponse as _, Response};
 use futures::StreamExt as _;
 use oprc_types::id::{ClassName, ObjectId};
@@ -28,8 +29,8 @@ const EVENT_STREAM: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Tells nginx not to hold back the response.
 const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
-/// Items that are ready at the same time share a chunk of the response, up to this number.
-const CHUNK_ITEMS_MAX: usize = 64;
+/// The time after which a disconnected client reconnects.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -125,43 +126,27 @@ pub(crate) async fn of_class(
 }
 
 fn respond(subscription: Subscription) -> Response {
-    let chunks = subscription.ready_chunks(CHUNK_ITEMS_MAX).map(|items| {
-        let mut text = String::new();
-        for item in &items {
-            write_block(&mut text, item);
-        }
-        Ok::<_, Infallible>(text)
-    });
-    let head = [
-        (CONTENT_TYPE, EVENT_STREAM),
-        (CACHE_CONTROL, "no-store"),
-        (ACCEL_BUFFERING, "no"),
-    ];
-    (head, Body::from_stream(chunks)).into_response()
+    let blocks = subscription.map(|item| Ok::<_, Infallible>(block(&item)));
+    let head = [(CACHE_CONTROL, "no-store"), (ACCEL_BUFFERING, "no")];
+    (head, Sse::new(blocks)).into_response()
 }
 
-fn write_block(text: &mut String, item: &Item) {
-    // the milliseconds after which a disconnected client reconnects
-    let retry = matches!(item, Item::Opened(_)).then_some("1000");
-    let comment = match item {
-        Item::Opened(_) => Some("watching"),
-        Item::Heartbeat(_) => Some("heartbeat"),
-        _ => None,
-    };
-    let data = item.json();
-    let lines = [
-        ("retry", retry),
-        ("event", item.name()),
-        ("id", item.position()),
-        ("data", data.as_deref()),
-        ("", comment),
-    ];
-    for (name, value) in lines {
-        if let Some(value) = value {
-            text.extend([name, ": ", value, "\n"]);
-        }
+fn block(item: &Item) -> sse::Event {
+    let mut block = sse::Event::default();
+    if let Item::Opened(_) = item {
+        block = block.retry(RECONNECT_DELAY);
     }
-    text.push('\n');
+    if let Some(name) = item.name() {
+        block = block.event(name);
+    }
+    if let Some(position) = item.position() {
+        block = block.id(position);
+    }
+    match item.json() {
+        Some(data) => block.data(data),
+        None if matches!(item, Item::Opened(_)) => block.comment("watching"),
+        None => block.comment("heartbeat"),
+    }
 }
 
 #[cfg(test)]
@@ -195,8 +180,8 @@ mod tests {
         assert!(parse("", "no id").is_err() && parse("x", "").is_err());
     }
 
-    #[test]
-    fn items_become_blocks() {
+    #[tokio::test]
+    async fn items_become_blocks() {
         let gap = Gap {
             is_before_start: false,
             position: "AQ".into(),
@@ -215,8 +200,12 @@ mod tests {
                 "event: gap\nid: AQ\ndata: {\"id\":\"AQ\",\"class\":\"C\",\"object\":\"o\",\"reason\":\"trimmed\"}\n\n",
             ),
         ] {
-            let mut text = String::new();
-            write_block(&mut text, &item);
+            let response = respond(futures::stream::iter([item]).boxed());
+            assert_eq!(response.headers()["content-type"], EVENT_STREAM);
+            assert_eq!(response.headers()[CACHE_CONTROL], "no-store");
+            let text = axum::body::to_bytes(response.into_body(), usize::MAX)
+                .await
+                .unwrap();
             assert_eq!(text, expected);
         }
     }

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::*;
+use super::tests::read;
 
 fn stream() -> impl Strategy<Value = Vec<u8>> {
     let elements = [
@@ -26,17 +26,9 @@ fn stream() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(piece, 0..16).prop_map(|pieces| pieces.concat())
 }
 
-fn events(stream: &[u8], chunk_bytes: usize) -> Vec<Event> {
-    let mut parser = Parser::default();
-    stream
-        .chunks(chunk_bytes)
-        .flat_map(|chunk| parser.push(chunk).unwrap())
-        .collect()
-}
-
 proptest! {
     #[test]
     fn any_stream_has_one_result(stream in stream(), chunk_bytes in 1..20_usize) {
-        prop_assert_eq!(events(&stream, chunk_bytes), events(&stream, stream.len().max(1)));
+        prop_assert_eq!(read(&stream, chunk_bytes), read(&stream, stream.len().max(1)));
     }
 }

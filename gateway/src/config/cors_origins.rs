@@ -1,7 +1,8 @@
 //! The web origins whose pages may use the gateway. No origin is allowed unless the operator
 //! configures it.
 
-use axum::http::{HeaderValue, Uri};
+use axum::http::HeaderValue;
+use url::{Position, Url};
 
 /// Maximum of configured origins.
 const ORIGINS_MAX: usize = 64;
@@ -64,20 +65,10 @@ impl CorsOrigins {
 /// scheme's default port.
 fn parse_origin(text: &str) -> Result<HeaderValue, OriginError> {
     let form_error = || OriginError::Form(text.chars().take(80).collect());
-    let uri: Uri = text.parse().map_err(|_| form_error())?;
-    let (Some(scheme), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
-        return Err(form_error());
-    };
-    let default_port = match scheme {
-        "https" => Some(443),
-        "http" => Some(80),
-        _ => None,
-    };
-    let is_normalized = text == format!("{scheme}://{authority}").to_lowercase();
-    if !is_normalized
-        || authority.as_str().contains('@')
-        || (default_port.is_some() && authority.port_u16() == default_port)
-    {
+    let url = Url::parse(text).map_err(|_| form_error())?;
+    // `Url::origin` has no text for the schemes of extensions and apps, such as `tauri://localhost`.
+    let host_and_port = &url[Position::BeforeHost..Position::AfterPort];
+    if !url.has_host() || text != format!("{}://{host_and_port}", url.scheme()).to_lowercase() {
         return Err(form_error());
     }
     HeaderValue::from_str(text).map_err(|_| form_error())
@@ -106,6 +97,7 @@ mod tests {
             "http://localhost:3000",
             "http://[::1]:8000",
             "https://a.example:80",
+            "tauri://localhost",
         ] {
             assert_eq!(
                 parse(&[valid]),
@@ -127,6 +119,9 @@ mod tests {
             "https://user@app.example",
             "https://a.example,https://b.example",
             "null",
+            "tauri://",
+            "tauri://Localhost",
+            "https://app.example:65536",
             "https://*.example/",
         ] {
             let error = parse(&[invalid]).unwrap_err().to_string();

@@ -21,6 +21,7 @@ use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use oprc_types::error::{Code, Execution};
+use url::Url;
 
 use crate::auth::Access;
 use crate::config::GatewayConfig;
@@ -128,18 +129,11 @@ fn is_own_or_allowed(allowed: &CorsOrigins, headers: &HeaderMap, authority: Opti
 /// Whether a page of `origin` was loaded from `authority`. The scheme does not matter, because a
 /// proxy in front of the gateway may speak HTTPS.
 fn is_origin_of(origin: &HeaderValue, authority: &str) -> bool {
-    let Some((scheme, origin)) = origin
-        .to_str()
-        .ok()
-        .and_then(|origin| origin.split_once("://"))
-    else {
-        return false;
-    };
-    let default_port = if scheme == "https" { "443" } else { "80" };
-    let (own_host, own_port) = split_port(authority);
-    let (host, port) = split_port(origin);
-    host.eq_ignore_ascii_case(own_host)
-        && port.unwrap_or(default_port) == own_port.unwrap_or(default_port)
+    let page = origin.to_str().ok().and_then(|text| Url::parse(text).ok());
+    page.is_some_and(|page| {
+        let own = Url::parse(&format!("{}://{authority}", page.scheme()));
+        own.is_ok_and(|own| own.origin() == page.origin())
+    })
 }
 
 fn unknown_host(host: &str) -> ApiError {

@@ -3,18 +3,21 @@
 //! They are read again and again, which works on every file system, also on those that containers
 //! share with their host.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+
+use ignore::WalkBuilder;
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
 use super::assets::list_assets;
 use crate::failure::{Failure, Result};
 
 /// Most files and directories of a project. With more, build output is probably among them.
 const ENTRIES_MAX: usize = 10_000;
-/// Directories of build output and dependencies that are skipped without a `.gitignore`, too.
-const OUTPUT_DIRS: [&str; 3] = ["target", "node_modules", "__pycache__"];
+/// Hidden files, components, build output and dependencies are ignored without a `.gitignore`, too.
+const ALWAYS_IGNORED: [&str; 5] = [".*", "*.wasm", "target", "node_modules", "__pycache__"];
 
 /// The source files of a project at one time.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -28,7 +31,7 @@ struct FileState {
 }
 
 impl SourceFiles {
-    /// Reads the files below `dir`, except [ignored](IgnoredPaths) ones.
+    /// Reads the files below `dir`, except [ignored](ignore_rules) ones.
     ///
     /// # Errors
     /// There are more than [`ENTRIES_MAX`] files and directories.
@@ -37,31 +40,23 @@ impl SourceFiles {
     }
 
     fn read_up_to(entries_max: usize, dir: &Path) -> Result<Self> {
-        let ignored = IgnoredPaths::read(dir);
+        let (rules, root) = (ignore_rules(dir), dir.to_owned());
+        let mut walk = WalkBuilder::new(dir);
+        walk.standard_filters(false).filter_entry(move |entry| {
+            let path = entry.path().strip_prefix(&root).unwrap_or(entry.path());
+            let is_dir = entry.file_type().is_some_and(|kind| kind.is_dir());
+            !rules.matched(path, is_dir).is_ignore()
+        });
         let mut files = Self::default();
-        let mut entries = 0;
-        let mut dirs = vec![dir.to_owned()];
-        while let Some(next) = dirs.pop() {
-            // files and directories can disappear at any time
-            for entry in fs::read_dir(next).into_iter().flatten().flatten() {
-                let path = entry.path();
-                if ignored.contains(path.strip_prefix(dir).unwrap_or(&path)) {
-                    continue;
-                }
-                entries += 1;
-                if entries > entries_max {
-                    return Err(Failure::Usage(format!(
-                        "{} has more than {entries_max} files and directories to watch; list build output in its .gitignore",
-                        dir.display()
-                    )));
-                }
-                // links to directories are not followed, because they can form a circle
-                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    dirs.push(path);
-                } else {
-                    files.add(path);
-                }
+        // Files and directories can disappear at any time. The first entry is `dir` itself.
+        for (index, entry) in walk.build().flatten().enumerate() {
+            if index > entries_max {
+                return Err(Failure::Usage(format!(
+                    "{} has more than {entries_max} files and directories to watch; list build output in its .gitignore",
+                    dir.display()
+                )));
             }
+            files.add(entry.into_path());
         }
         Ok(files)
     }
@@ -116,53 +111,23 @@ impl SourceFiles {
     }
 }
 
-/// Whether a path relative to the project in `dir`, or a folder above it, is
-/// [ignored](IgnoredPaths).
-pub(super) fn is_ignored(dir: &Path, path: &Path) -> bool {
-    let ignored = IgnoredPaths::read(dir);
-    let mut named = path.ancestors().filter(|path| path.file_name().is_some());
-    named.any(|path| ignored.contains(path))
+/// Whether a folder relative to the project in `dir`, or a folder above it, is
+/// [ignored](ignore_rules).
+pub(super) fn is_ignored(dir: &Path, folder: &Path) -> bool {
+    let rules = ignore_rules(dir);
+    let mut named = folder.ancestors().filter(|path| path.file_name().is_some());
+    named.any(|path| rules.matched(path, true).is_ignore())
 }
 
-/// What is not watched: hidden files, components, [`OUTPUT_DIRS`], and the entries of the project's
-/// `.gitignore`. Entries with wildcards have no effect.
-struct IgnoredPaths {
-    /// Names that are ignored in every directory.
-    names: HashSet<String>,
-    /// Paths relative to the project.
-    paths: HashSet<PathBuf>,
-}
-
-impl IgnoredPaths {
-    fn read(dir: &Path) -> Self {
-        // Git accepts any bytes, so a file that is not valid text must not stop a build.
-        let gitignore = oprc_text::read(dir.join(".gitignore")).unwrap_or_default();
-        let mut names = HashSet::from(OUTPUT_DIRS.map(str::to_owned));
-        let mut paths = HashSet::new();
-        for entry in gitignore
-            .lines()
-            .map(|line| line.trim().trim_end_matches('/'))
-        {
-            if entry.contains('/') {
-                paths.insert(PathBuf::from(entry.trim_start_matches('/')));
-            } else {
-                names.insert(entry.to_owned());
-            }
-        }
-        Self { names, paths }
+/// The rules for paths relative to the project: its `.gitignore`, and then [`ALWAYS_IGNORED`].
+fn ignore_rules(dir: &Path) -> Gitignore {
+    // Git accepts any bytes, so invalid text or an invalid pattern must not stop a build.
+    let gitignore = oprc_text::read(dir.join(".gitignore")).unwrap_or_default();
+    let mut rules = GitignoreBuilder::new(".");
+    for line in gitignore.lines().chain(ALWAYS_IGNORED) {
+        let _ = rules.add_line(None, line);
     }
-
-    /// Whether a path relative to the project is ignored.
-    fn contains(&self, path: &Path) -> bool {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let is_component = path
-            .extension()
-            .is_some_and(|extension| extension == "wasm");
-        name.starts_with('.')
-            || is_component
-            || self.names.contains(&*name)
-            || self.paths.contains(path)
-    }
+    rules.build().unwrap_or_else(|_| Gitignore::empty())
 }
 
 #[cfg(test)]
@@ -203,6 +168,7 @@ mod tests {
             "types/world.d.ts",
             "gen/api/c.ts",
             "gen/d.ts",
+            "gen/e.ts",
             "counter.wasm",
             "target/release/x.d",
             "web/node_modules/y/index.js",
@@ -211,7 +177,7 @@ mod tests {
         ]);
         fs::write(
             dir.path().join(".gitignore"),
-            "\u{feff}/types\r\n# output\nout/\ngen/api\n*.ts\n\n",
+            "\u{feff}/types\r\n# output\nout/\ngen/api\n*.ts\n![ad].ts\n!target\n{\n\n",
         )
         .unwrap();
         let files = SourceFiles::read(dir.path()).unwrap();

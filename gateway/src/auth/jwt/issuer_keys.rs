@@ -21,9 +21,10 @@ use crate::file_watcher::{LastError, reload_on_change};
 pub(super) const RETRY_WITHOUT_KEYS: Duration = Duration::from_secs(2);
 /// Pause after a failed download while older keys are still in use.
 pub(super) const RETRY_WITH_KEYS: Duration = Duration::from_secs(30);
-/// Maximum age of keys that cannot be refreshed. Without it, an attacker who blocks the connection
-/// to the issuer could keep a revoked key valid.
-pub(super) const AGE_MAX: Duration = Duration::from_hours(24);
+/// How long keys that cannot be refreshed stay in use after their freshness lifetime has ended, as
+/// with `stale-if-error` (RFC 5861, section 4). Without a limit, an attacker who blocks the
+/// connection to the issuer could keep a revoked key valid.
+pub(super) const STALENESS_MAX: Duration = Duration::from_hours(24);
 
 /// Minimum time between two refreshes on demand. Anyone can make up a token that names an unknown
 /// key.
@@ -32,7 +33,8 @@ const ON_DEMAND_INTERVAL: Duration = Duration::from_secs(30);
 /// What the last downloads have left.
 #[derive(Default)]
 struct Downloads {
-    succeeded_at: Option<Instant>,
+    /// The end of the freshness lifetime of the last downloaded keys.
+    fresh_until: Option<Instant>,
     demanded_at: Option<Instant>,
     last_error: LastError,
 }
@@ -180,26 +182,29 @@ impl IssuerKeys {
                     tracing::info!("the keys of the JWT issuer are available again");
                 }
                 self.replace(response.keys);
-                downloads.succeeded_at = Some(Instant::now());
+                downloads.fresh_until = Some(Instant::now() + response.fresh_for);
                 response.fresh_for
             }
             Err(error) => {
-                let age = downloads.succeeded_at.map(|at| at.elapsed());
-                self.handle_failure(&error, &mut downloads.last_error, age.unwrap_or_default())
+                // `elapsed` is zero for an instant in the future
+                let staleness = downloads
+                    .fresh_until
+                    .map_or(Duration::ZERO, |end| end.elapsed());
+                self.handle_failure(&error, &mut downloads.last_error, staleness)
             }
         }
     }
 
-    /// Logs a failed download, and drops the keys if their `age` exceeds the maximum. Returns the
-    /// pause before the next attempt.
+    /// Logs a failed download, and drops the keys if their `staleness` has reached
+    /// [`STALENESS_MAX`]. Returns the pause before the next attempt.
     pub(super) fn handle_failure(
         &self,
         error: &IssuerKeysError,
         last_error: &mut LastError,
-        age: Duration,
+        staleness: Duration,
     ) -> Duration {
         let has_keys = self.current().is_some();
-        if has_keys && age >= AGE_MAX {
+        if has_keys && staleness >= STALENESS_MAX {
             self.current.store(None);
             tracing::error!(%error, "the keys of the JWT issuer are too old: all JWTs are rejected until it is available");
             return RETRY_WITHOUT_KEYS;

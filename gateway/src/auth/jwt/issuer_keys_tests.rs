@@ -9,8 +9,9 @@ use jsonwebtoken::Algorithm;
 use reqwest::Url;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
+use tokio::time;
 
-use super::issuer_keys::{AGE_MAX, RETRY_WITH_KEYS, RETRY_WITHOUT_KEYS};
+use super::issuer_keys::{RETRY_WITH_KEYS, RETRY_WITHOUT_KEYS, STALENESS_MAX};
 use super::jwks::{KEY_SET_BYTES_MAX, KeySet};
 use super::jwks_fetcher::{JwksFetcher, keys_url};
 use super::test_issuer::{TestIssuer, claims, config, key_set};
@@ -54,7 +55,8 @@ fn key_source_is_a_file_or_a_secure_url() {
     }
 }
 
-/// Starts a server that answers one request with `response`, and returns its URL.
+/// Starts a server that answers the first request with `response` and closes all later
+/// connections. Returns its URL.
 async fn serve_once(response: String) -> Url {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap())
@@ -68,6 +70,8 @@ async fn serve_once(response: String) -> Url {
         }
         // the client may close the connection early
         let _ = stream.write_all(response.as_bytes()).await;
+        drop(stream);
+        while listener.accept().await.is_ok() {}
     });
     url
 }
@@ -132,7 +136,7 @@ fn keys_that_cannot_be_refreshed_are_dropped_after_a_day() {
     let mut last_error = LastError::default();
     assert_eq!(
         jwt.keys
-            .handle_failure(&error, &mut last_error, AGE_MAX * 2),
+            .handle_failure(&error, &mut last_error, STALENESS_MAX * 2),
         RETRY_WITHOUT_KEYS
     );
     jwt.keys
@@ -140,15 +144,44 @@ fn keys_that_cannot_be_refreshed_are_dropped_after_a_day() {
     let verify = || jwt.verify(&issuer.sign(&claims())).map(drop);
     assert_eq!(
         jwt.keys
-            .handle_failure(&error, &mut last_error, AGE_MAX / 2),
+            .handle_failure(&error, &mut last_error, STALENESS_MAX / 2),
         RETRY_WITH_KEYS
     );
     assert_eq!(verify(), Ok(()));
     assert_eq!(
-        jwt.keys.handle_failure(&error, &mut last_error, AGE_MAX),
+        jwt.keys
+            .handle_failure(&error, &mut last_error, STALENESS_MAX),
         RETRY_WITHOUT_KEYS
     );
     assert_eq!(verify(), Err(JwtRejection::NoKeys));
+}
+
+#[tokio::test]
+async fn keys_outlast_an_outage_of_a_day_after_their_freshness_lifetime() {
+    let issuer = TestIssuer::new("a", Algorithm::ES256);
+    let keys = key_set(&[&issuer]);
+    for fresh_for in [Duration::from_mins(10), Duration::from_hours(24)] {
+        let seconds = fresh_for.as_secs();
+        let response = format!("HTTP/1.1 200 OK\r\ncache-control: max-age={seconds}\r\n\r\n{keys}");
+        let jwt = JwtVerifier::new(config(KeySource::Url(serve_once(response).await))).unwrap();
+        let verify_after = async |wait: Duration| {
+            time::pause();
+            time::advance(wait).await;
+            time::resume();
+            jwt.keys.refresh_now().await;
+            jwt.verify(&issuer.sign(&claims())).map(drop)
+        };
+        assert_eq!(verify_after(Duration::ZERO).await, Ok(()));
+
+        // All further downloads fail. A failure while the keys are fresh does not start the day.
+        for wait in [fresh_for / 2, fresh_for / 2, Duration::from_hours(23)] {
+            assert_eq!(verify_after(wait).await, Ok(()), "{fresh_for:?}");
+        }
+        assert_eq!(
+            verify_after(Duration::from_hours(1)).await,
+            Err(JwtRejection::NoKeys)
+        );
+    }
 }
 
 #[test]

@@ -103,12 +103,10 @@ impl Authenticator {
     /// wrong with it.
     fn verifier_for(&self, text: &str) -> Option<&JwtVerifier> {
         let (first, others) = self.jwt.split_first()?;
-        Some(
-            others
-                .iter()
-                .find(|it| it.is_named_by(text))
-                .unwrap_or(first),
-        )
+        if others.is_empty() {
+            return Some(first);
+        }
+        Some(JwtVerifier::named_by(&self.jwt, text).unwrap_or(first))
     }
 
     /// Identifies the owner of a token that is not a JWT.

@@ -5,6 +5,10 @@ use oprc_types::rate_limits::RateLimits;
 use super::key_source::KeySource;
 use super::public_url::PublicUrl;
 
+/// The two values of `iss` in Google's ID tokens. Google's guide to `OpenID` Connect tells servers to
+/// accept both, although its metadata names only the first.
+const GOOGLE_NAMES: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"];
+
 /// The issuer whose JWTs are accepted, and the claims that the gateway reads.
 #[derive(Debug, Clone)]
 pub struct JwtConfig {
@@ -41,4 +45,14 @@ impl JwtConfig {
     /// The default of `scope_prefix`. An issuer's own scopes, such as `read` or `admin`, must not
     /// be taken for those of oprc.
     pub const SCOPE_PREFIX: &str = "oprc:";
+
+    /// Returns the accepted values of the claim `iss`: `issuer`, and any other spelling that this
+    /// issuer uses.
+    pub(super) fn issuer_names(&self) -> Vec<&str> {
+        if GOOGLE_NAMES.contains(&self.issuer.as_str()) {
+            GOOGLE_NAMES.to_vec()
+        } else {
+            vec![self.issuer.as_str()]
+        }
+    }
 }

@@ -223,9 +223,16 @@ impl JwtVerifier {
         self.keys.clone().refresh_forever().await;
     }
 
-    /// Whether a token claims to be of this issuer. Nothing is verified.
-    pub(crate) fn is_named_by(&self, text: &str) -> bool {
-        unverified_claims(text).is_some_and(|claims| claims["iss"] == *self.config.issuer)
+    /// Returns the verifier of the issuer that a token claims to be of. Nothing is verified. An
+    /// issuer that is configured with exactly the token's spelling takes precedence, so that each
+    /// of two configured spellings keeps its own users.
+    pub(crate) fn named_by<'v>(verifiers: &'v [Arc<Self>], text: &str) -> Option<&'v Self> {
+        let claims = unverified_claims(text)?;
+        let name = claims["iss"].as_str()?;
+        let all = || verifiers.iter().map(Arc::as_ref);
+        all()
+            .find(|it| it.config.issuer == name)
+            .or_else(|| all().find(|it| it.config.issuer_names().contains(&name)))
     }
 
     /// Whether a verified token is of this issuer.
@@ -236,7 +243,7 @@ impl JwtVerifier {
     /// Whether a token claims to be for this gateway. Nothing is verified.
     pub(crate) fn is_addressed_here(&self, text: &str) -> bool {
         unverified_claims(text).is_some_and(|claims| {
-            texts(claims.get("iss")).any(|issuer| issuer == self.config.issuer)
+            texts(claims.get("iss")).any(|issuer| self.config.issuer_names().contains(&issuer))
                 && Audience::of(&claims, &self.config).is_some()
         })
     }
@@ -341,7 +348,7 @@ pub(super) fn verify_uncached(
         .ok_or(JwtRejection::UnknownKey)?;
     let mut validation = Validation::new(header.alg);
     validation.set_required_spec_claims(&["exp", "iss"]);
-    validation.set_issuer(&[&config.issuer]);
+    validation.set_issuer(&config.issuer_names());
     validation.validate_aud = false; // `Audience::of` checks it
     validation.validate_nbf = true;
     validation.leeway = LEEWAY_S;

@@ -72,6 +72,51 @@ fn every_asymmetric_algorithm_is_accepted() {
 }
 
 #[test]
+fn both_spellings_of_google_are_the_same_issuer() {
+    const URL: &str = "https://accounts.google.com";
+    const HOST: &str = "accounts.google.com";
+    const OTHER: &str = "https://issuer.example";
+    let signer = TestIssuer::new("a", Algorithm::ES256);
+    let caller = |issuers: &[&str], named: &str| {
+        let verifier = |(index, issuer): (usize, &&str)| {
+            let config = JwtConfig {
+                issuer: (*issuer).to_owned(),
+                user_prefix: format!("{index}#"),
+                ..test_config()
+            };
+            let verifier = JwtVerifier::new(config).unwrap();
+            verifier.keys.replace(set(&[&signer]));
+            std::sync::Arc::new(verifier)
+        };
+        let verifiers: Vec<_> = issuers.iter().enumerate().map(verifier).collect();
+        let mut claims = claims();
+        claims["iss"] = named.into();
+        let token = signer.sign(&claims);
+        let verifier = JwtVerifier::named_by(&verifiers, &token).unwrap_or(&verifiers[0]);
+        let verified = verifier.verify(&token);
+        assert_eq!(verifier.is_addressed_here(&token), verified.is_ok());
+        verified.map(|token| token.caller().to_owned())
+    };
+
+    for named in [URL, HOST] {
+        assert_eq!(caller(&[URL], named).unwrap(), "jwt:0#alice");
+        assert_eq!(caller(&[HOST], named).unwrap(), "jwt:0#alice");
+        assert_eq!(caller(&[OTHER, URL], named).unwrap(), "jwt:1#alice");
+        assert_eq!(caller(&[OTHER], named), Err(JwtRejection::Issuer));
+    }
+    assert_eq!(caller(&[URL, HOST], URL).unwrap(), "jwt:0#alice");
+    assert_eq!(caller(&[URL, HOST], HOST).unwrap(), "jwt:1#alice");
+    assert_eq!(
+        caller(&[OTHER], "issuer.example"),
+        Err(JwtRejection::Issuer)
+    );
+    assert_eq!(
+        caller(&[URL], "http://accounts.google.com"),
+        Err(JwtRejection::Issuer)
+    );
+}
+
+#[test]
 fn unsigned_and_symmetric_tokens_are_rejected() {
     let rsa = TestIssuer::new("a", Algorithm::RS256);
     let ec = TestIssuer::new("b", Algorithm::ES256);

@@ -22,7 +22,7 @@ use oprc_wasm::{Asset, Assets};
 use percent_encoding::percent_decode_str;
 use tokio::time::Instant;
 
-use self::hashed_names::is_hashed;
+use self::hashed_names::may_be_hashed;
 use self::response::{FileResponse, is_navigation, redirect_to_folder, vary_by_navigation};
 use super::checks::known_class;
 use crate::components::class_registry::find_class;
@@ -142,7 +142,7 @@ impl<'a> AssetLookup<'a> {
                 return Ok(Some(redirect_to_folder(self.request)));
             }
         }
-        if !is_hashed(&path) {
+        if !may_be_hashed(&path) {
             return Ok(None);
         }
         Box::pin(self.earlier_file(&path)).await

@@ -17,6 +17,11 @@ const RESERVED_FILES_MAX: u64 = 3_584;
 const DATABASE_DIVISOR: u64 = 8;
 /// The part of all files that unfinished handshakes of the mesh can open. Strangers can begin them.
 const HANDSHAKES_DIVISOR: u64 = 16;
+/// The part of all files that established links of the mesh can open.
+const LINKS_DIVISOR: u64 = 2;
+/// A process with few files still accepts this many links, because a QUIC listener needs only one
+/// file for all of them.
+const LINKS_MIN: u64 = 1_000;
 
 /// How many files the parts of this process can open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +70,11 @@ impl OpenFiles {
     /// The number of files for unfinished handshakes of the mesh.
     pub(super) fn handshakes_max(self) -> usize {
         usize::try_from(self.limit / HANDSHAKES_DIVISOR).unwrap_or(usize::MAX)
+    }
+
+    /// The number of established links of the mesh, to members and to Zenoh clients.
+    pub(super) fn links_max(self) -> usize {
+        usize::try_from(LINKS_MIN.max(self.limit / LINKS_DIVISOR)).unwrap_or(usize::MAX)
     }
 
     /// The number of files that are left for connections of clients.

@@ -104,13 +104,15 @@ pub(super) fn of_links(links: LinkArgs, listen: Vec<String>, auth: bool) -> Resu
     // all hosts of a cluster can have the same --join
     let mut connect = links.join;
     connect.retain(|endpoint| !listen.contains(endpoint));
+    let files = OpenFiles::raise_limit()?;
     let config = MeshConfig {
         listen,
         connect,
         names: links.mesh_name,
         zenoh_config: links.zenoh_config,
         secret,
-        handshakes_max: Some(OpenFiles::raise_limit()?.handshakes_max()),
+        handshakes_max: Some(files.handshakes_max()),
+        links_max: Some(files.links_max()),
         ..MeshConfig::default()
     };
     if links.secret.allow_anonymous_mesh {

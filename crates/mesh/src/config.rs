@@ -30,6 +30,8 @@ pub struct MeshConfig {
     /// How many open files connections with an unfinished handshake may take, if the process has
     /// few.
     pub handshakes_max: Option<usize>,
+    /// How many open files established links may take. `None` means no limit.
+    pub links_max: Option<usize>,
 }
 
 #[cfg(test)]

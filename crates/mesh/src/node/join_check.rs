@@ -40,6 +40,7 @@ enum Cause {
     HandshakeTimeout,
     NameRefused,
     CertificateRefused,
+    LinksExhausted,
     SecretRefused,
     HandshakeBroken,
 }
@@ -59,6 +60,11 @@ impl Cause {
             ("deadline has elapsed", Self::HandshakeTimeout),
             ("not valid for name", Self::NameRefused),
             ("invalid peer certificate", Self::CertificateRefused),
+            // Zenoh gives the reason GENERIC for wrong credentials
+            (
+                "(reason INVALID) in response to an OpenSyn",
+                Self::LinksExhausted,
+            ),
             ("Received a close message", Self::SecretRefused),
         ];
         let found = known.into_iter().find(|(text, _)| error.contains(text));
@@ -83,6 +89,10 @@ impl Cause {
             Self::CertificateRefused => {
                 "a certificate is refused; both sides need the same mesh secret, or valid \
                  certificates of the authority in --zenoh-config"
+            }
+            Self::LinksExhausted => {
+                "it has its maximum of mesh links; disconnect Zenoh clients from it, or raise its \
+                 limit on open files"
             }
             Self::SecretRefused => "it refuses this process; both sides need the same mesh secret",
             Self::HandshakeBroken => {
@@ -290,6 +300,28 @@ mod tests {
         assert_cause(&config, &alias, Some(Cause::NameRefused)).await;
         config.secret = Some(MeshSecret::parse(&"t".repeat(32)).unwrap());
         assert_cause(&config, &endpoint, Some(Cause::CertificateRefused)).await;
+        router.close().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn exhausted_links_and_other_secret_are_told_apart() {
+        let port = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
+        let endpoint = format!("tcp/{port}");
+        let with_secret = |letter: &str| MeshConfig {
+            secret: Some(MeshSecret::parse(&letter.repeat(32)).unwrap()),
+            ..MeshConfig::default()
+        };
+        let full = MeshConfig {
+            listen: vec![endpoint.clone()],
+            links_max: Some(0),
+            ..with_secret("s")
+        };
+        let router = Router::open(&full).await.unwrap();
+        assert_cause(&with_secret("s"), &endpoint, Some(Cause::LinksExhausted)).await;
+        assert_cause(&with_secret("t"), &endpoint, Some(Cause::SecretRefused)).await;
         router.close().await;
     }
 

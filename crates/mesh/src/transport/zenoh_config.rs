@@ -32,6 +32,10 @@ const _: () = assert!(
 /// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so
 /// that no member can connect while there are too many. Zenoh's default is 100, for 10 s each.
 const HANDSHAKES_MAX: usize = 4_096;
+/// The highest limit on established links. Zenoh counts its clients and the members of the mesh
+/// together, and cannot reserve links for members. So its default of 1,000 would let clients shut
+/// out hosts and gateways, and only [`MeshConfig::links_max`] lowers this limit.
+const LINKS_MAX: usize = u32::MAX as usize;
 /// Time for a handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
 /// Time for one attempt to connect. Nothing refuses a QUIC connection to a closed port: the attempt
@@ -197,7 +201,8 @@ pub(crate) fn build(config: &MeshConfig, router: bool) -> Result<zenoh::Config, 
     // a process that does not listen must connect to all others itself
     let can_be_called = !config.listen.is_empty() || !is_default(&settings, "listen/endpoints");
     let handshakes_max = HANDSHAKES_MAX.min(config.handshakes_max.unwrap_or(usize::MAX));
-    for (key, value) in defaults(router, can_be_called, handshakes_max) {
+    let links_max = LINKS_MAX.min(config.links_max.unwrap_or(usize::MAX));
+    for (key, value) in defaults(router, can_be_called, handshakes_max, links_max) {
         if is_default(&settings, key) {
             set(&mut settings, key, &value)?;
         }
@@ -343,7 +348,8 @@ fn defaults(
     router: bool,
     can_be_called: bool,
     handshakes_max: usize,
-) -> [(&'static str, String); 12] {
+    links_max: usize,
+) -> [(&'static str, String); 13] {
     // hosts and gateways connect to all others that they learn of; a router only accepts
     // connections
     let autoconnect = if router {
@@ -382,6 +388,7 @@ fn defaults(
             "transport/unicast/accept_timeout",
             HANDSHAKE_MS_MAX.to_string(),
         ),
+        ("transport/unicast/max_sessions", links_max.to_string()),
         ("transport/unicast/open_timeout", CONNECT_MS_MAX.to_string()),
     ]
 }

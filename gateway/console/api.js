@@ -127,7 +127,7 @@ export async function follow(url, onEvent, signal) {
   while (!signal.aborted) {
     try {
       const response = await send("GET", url(last), {
-        headers: { accept: "text/event-stream" },
+        headers: { accept: "text/event-stream, application/problem+json" },
         signal,
       });
       for await (const { id, name, data } of blocks(response.body)) {

@@ -101,7 +101,7 @@ impl Events {
         let connection = tokio::spawn(async move { drop(connection.await) });
         let mut request =
             Request::get(format!("/api/v1{path}")).header(HOST, http.address().to_string());
-        request = request.header("accept", "text/event-stream");
+        request = request.header("accept", "text/event-stream, application/problem+json");
         if let Some(last) = last {
             request = request.header("last-event-id", last);
         }

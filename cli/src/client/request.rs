@@ -256,7 +256,8 @@ pub(crate) async fn follow_events<'c>(
 ) -> Result<()> {
     let mut was_open = false;
     loop {
-        let request = request(was_open).accept("text/event-stream");
+        // without the second type, the server would report a transient error as an empty stream
+        let request = request(was_open).accept("text/event-stream, application/problem+json");
         match request.client.for_streams()?.open(|| request.build()).await {
             Ok(response) => {
                 if !mem::replace(&mut was_open, true) {

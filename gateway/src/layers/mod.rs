@@ -7,6 +7,7 @@
 
 pub(crate) mod auth;
 mod cors;
+mod event_source;
 pub(crate) mod observe;
 pub(crate) mod origin;
 mod request;

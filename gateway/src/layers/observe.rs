@@ -10,6 +10,7 @@ use oprc_telemetry::trace::{KeyValue, Span};
 use oprc_types::error::Code;
 use oprc_types::text::truncated;
 
+use super::event_source::{ended_stream, is_event_source, is_transient};
 use crate::error::{ApiError, public};
 use crate::grpc;
 use crate::http::operation::{Operation, SHOWN_BYTES_MAX};
@@ -27,6 +28,7 @@ pub(super) struct Observation<'a> {
     pub(super) span: Span,
     start: Instant,
     is_grpc: bool,
+    is_event_source: bool,
     method: Method,
     uri: Uri,
 }
@@ -39,6 +41,7 @@ impl<'a> Observation<'a> {
             span: span.unwrap_or_default(),
             start: Instant::now(),
             is_grpc: grpc::is_grpc(request),
+            is_event_source: is_event_source(request),
             method: request.method().clone(),
             uri: request.uri().clone(),
         }
@@ -62,7 +65,7 @@ impl<'a> Observation<'a> {
                 None if method == Method::HEAD => error.on("GET", path),
                 None => error.on(method.as_str(), path),
             };
-            render(error, is_grpc, operation.is_some(), &mut response);
+            self.render(error, &mut response);
         }
 
         let (protocol, outcome) = if is_grpc {
@@ -85,28 +88,33 @@ impl<'a> Observation<'a> {
         }
         response
     }
+
+    /// Turns the response that has carried `error` into its document, its gRPC status, or the end
+    /// of an event stream. The headers of the inner layers stay.
+    fn render(&self, error: ApiError, response: &mut Response) {
+        let mut rendered = if self.is_event_source
+            && is_transient(response.status())
+            && let Some(operation) = traced(self.operation)
+        {
+            ended_stream(&error, operation)
+        } else if !self.is_grpc {
+            log_if_internal(error.problem());
+            error.into_problem_response()
+        } else if self.operation.is_none() && error.problem().kind() == Code::NotFound {
+            tonic::Status::unimplemented("the gateway has no method of this name").into_http()
+        } else {
+            grpc::status_of(error).into_http()
+        };
+        rendered
+            .headers_mut()
+            .extend(std::mem::take(response.headers_mut()));
+        *response = rendered;
+    }
 }
 
 /// Probes and unknown paths are neither traced nor logged.
 fn traced(operation: Option<&Operation>) -> Option<&Operation> {
     operation.filter(|operation| operation.load != Load::Probe)
-}
-
-/// Turns the response that has carried `error` into its document or its gRPC status. The headers of
-/// the inner layers stay.
-fn render(error: ApiError, is_grpc: bool, is_known: bool, response: &mut Response) {
-    let mut rendered = if !is_grpc {
-        log_if_internal(error.problem());
-        error.into_problem_response()
-    } else if !is_known && error.problem().kind() == Code::NotFound {
-        tonic::Status::unimplemented("the gateway has no method of this name").into_http()
-    } else {
-        grpc::status_of(error).into_http()
-    };
-    rendered
-        .headers_mut()
-        .extend(std::mem::take(response.headers_mut()));
-    *response = rendered;
 }
 
 /// Starts a span if the request is sampled. It has the route, because the path contains

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use oprc_gateway::GatewayConfig;
 use oprc_types::catalog::{ClassSettings, SocketMethods};
+use oprc_types::error::{Code, Problem};
 use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassId, Digest, PartitionId, slot};
 use oprc_types::wire::Op;
@@ -173,6 +174,46 @@ async fn streams_past_the_limit_are_rejected() {
         server.get(&path(&object))
     })
     .await;
+}
+
+#[tokio::test]
+async fn event_source_gets_a_transient_fault_as_a_stream_that_ends() {
+    let server = start_with(GatewayConfig {
+        open_streams_max: 1,
+        ..GatewayConfig::default()
+    })
+    .await;
+    let accepting = |path: &str, accept: &str| server.get(path).header("accept", accept);
+    let event_source = |path: &str| accepting(path, "text/event-stream");
+    let only_block = async |path: &str| {
+        let response = event_source(path).send().await.unwrap();
+        assert_eq!(response.status(), 200, "{path}");
+        assert_eq!(response.headers()["content-type"], "text/event-stream");
+        assert_eq!(response.headers()["cache-control"], "no-store");
+        response.text().await.unwrap()
+    };
+
+    let suspended = Problem::not_run(Code::Suspended, "the class is in quarantine");
+    server.host.fail_with([suspended]);
+    let block = only_block("/classes/Counter/http/updates").await;
+    assert_eq!(block, "retry: 1000\n: suspended\n\n");
+    problem(event_source("/classes/Nobody/events"), 404, "not-found").await;
+
+    let of_object = path(&object());
+    let _only_stream = EventStream::open(&server, &of_object).await;
+    for path in [
+        &of_object,
+        "/classes/Counter/events",
+        "/classes/Counter/logs",
+    ] {
+        let block = only_block(path).await;
+        let data = block.strip_prefix("retry: 1000\nevent: end\ndata: ");
+        let data: serde_json::Value = serde_json::from_str(data.expect(&block)).unwrap();
+        assert_eq!(data["reason"], "overloaded");
+
+        let program = accepting(path, "text/event-stream, application/problem+json");
+        problem(program, 429, "overloaded").await;
+    }
 }
 
 /// The host returns all events in one page. The fourth block takes it past 1 MiB.

@@ -37,6 +37,7 @@ use crate::client::crypto_provider;
 use crate::command_line::Cli;
 use crate::failure::{Failure, Result, during};
 use crate::server::{compiler_program, panic_hook, zenoh_threads};
+use crate::settings::variables::empty_settings;
 use crate::terminal::message;
 
 /// A durable turn takes a sixth less processor time with mimalloc than with the C library's
@@ -50,12 +51,15 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 const TASKS_PER_IO_POLL: u32 = 8;
 
 fn main() -> ExitCode {
-    if let Some(value) = zenoh_threads::default_value() {
-        #[allow(
-            unsafe_code,
-            reason = "no other thread may read the environment: this is the first statement, so there is none"
-        )]
-        unsafe {
+    #[allow(
+        unsafe_code,
+        reason = "no other thread may read the environment: this is the first statement, so there is none"
+    )]
+    unsafe {
+        for name in empty_settings(std::env::vars_os()) {
+            std::env::remove_var(name);
+        }
+        if let Some(value) = zenoh_threads::default_value() {
             std::env::set_var(zenoh_threads::VARIABLE, value);
         }
     }

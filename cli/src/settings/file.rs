@@ -55,8 +55,7 @@ fn config_path(args: &[OsString]) -> Option<PathBuf> {
             _ => {}
         }
     }
-    let path = std::env::var_os("OPRC_CONFIG");
-    path.filter(|path| !path.is_empty()).map(PathBuf::from)
+    std::env::var_os("OPRC_CONFIG").map(PathBuf::from)
 }
 
 /// Applies the keys for all commands first, so that the tables of single commands override them. An

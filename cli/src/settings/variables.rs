@@ -1,7 +1,9 @@
-//! Finds the environment variables that look like settings, but that nothing reads. A misspelt
-//! `OPRC_AUTH` would otherwise start a server without authentication, and say nothing.
+//! Finds the environment variables that have no effect: empty ones, and those that look like
+//! settings, but that nothing reads. A misspelt `OPRC_AUTH` would otherwise start a server without
+//! authentication, and say nothing.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 
 use clap::Command;
 
@@ -24,6 +26,32 @@ const OF_OTHER_PROGRAMS: [&str; 10] = [
 ];
 /// The prefixes of the variables of tests and benchmarks.
 const OTHER_PREFIXES: [&str; 3] = ["OPRC_BENCH_", "OPRC_SOAK_", "OPRC_TEST_"];
+
+/// The prefixes of the settings that this program or one of its libraries reads.
+const READ_PREFIXES: [&str; 7] = [
+    PREFIX,
+    "AWS_",
+    "AZURE_",
+    "GOOGLE_",
+    "OTEL_",
+    "SSL_CERT_",
+    "ZENOH_",
+];
+/// The other variables that they read.
+const READ_NAMES: [&str; 4] = ["DOCKER_CONFIG", "HOME", "RUST_LOG", "TMPDIR"];
+
+/// Returns the names of the settings among `variables` that are empty. `main` removes them from the
+/// environment, because Compose files, charts and CI systems pass an empty variable for a value
+/// that is not set. The variables of other programs stay, because a build inherits them, and an
+/// empty `RUSTFLAGS` has a meaning there.
+pub(crate) fn empty_settings(variables: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
+    let is_read = |name: &String| {
+        READ_NAMES.contains(&name.as_str()) || READ_PREFIXES.iter().any(|it| name.starts_with(it))
+    };
+    let empty = variables.filter(|(_, value)| value.is_empty());
+    let names = empty.filter_map(|(name, _)| name.into_string().ok());
+    names.filter(is_read).collect()
+}
 
 /// Returns a warning for each of `names` that begins with `OPRC_` and is no setting. The settings
 /// are the variables of all flags of `root`, those of the tuning keys, and `without_flag`.
@@ -90,6 +118,22 @@ mod tests {
             "PATH",
         ];
         assert_eq!(warnings(&[&flags[..], &others[..]].concat()), [""; 0]);
+    }
+
+    #[test]
+    fn only_empty_variables_of_this_program_are_removed() {
+        let variables = [
+            ("OPRC_LISTEN", ""),
+            ("OPRC_ZONE", "a"),
+            ("AWS_REGION", ""),
+            ("RUST_LOG", ""),
+            ("RUSTFLAGS", ""),
+        ];
+        let variables = variables.map(|(name, value)| (name.into(), value.into()));
+        assert_eq!(
+            empty_settings(variables.into_iter()),
+            ["OPRC_LISTEN", "AWS_REGION", "RUST_LOG"]
+        );
     }
 
     #[test]

@@ -79,7 +79,7 @@ function forwardTo(server: string): Middleware {
  * the browser from `localhost:5173` to `CLASS.localhost:5173`, and passes `Host` on unchanged.
  */
 export function oprc({ site, server }: SiteOptions): SitePlugin {
-  const target = server ?? process.env.OPRC_SERVER ?? "http://127.0.0.1:8080";
+  const target = server ?? (process.env.OPRC_SERVER || "http://127.0.0.1:8080");
   const siteName = `${site.toLowerCase()}.localhost`;
   // Under any other name, a request would reach the whole API, with the rights of an operator.
   const isForSite = (incoming: IncomingMessage) => hostOf(incoming)[0] === siteName;

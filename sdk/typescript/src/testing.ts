@@ -203,7 +203,7 @@ export class TestServer {
 
   /** Starts a server with the classes of these projects: directories with an `oprc.toml`. */
   static async start(...projects: string[]): Promise<TestServer> {
-    const program = process.env.OPRC_BINARY ?? "oprc";
+    const program = process.env.OPRC_BINARY || "oprc";
     // The server builds the projects, and `oprc deploy` may later upload that output. With the test
     // runner's NODE_ENV, a bundler would put the development builds of libraries into a page.
     const env = { ...process.env };

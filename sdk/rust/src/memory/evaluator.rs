@@ -60,7 +60,9 @@ struct Pipes {
 
 /// The program that tests start.
 pub(crate) fn program() -> std::ffi::OsString {
-    std::env::var_os("OPRC_BINARY").unwrap_or_else(|| "oprc".into())
+    std::env::var_os("OPRC_BINARY")
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| "oprc".into())
 }
 
 /// Sends a request and waits for the reply. The error says what the user must do.

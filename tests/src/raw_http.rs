@@ -41,6 +41,8 @@ pub enum FrameType {
     Reset = 3,
     /// The settings of the sender.
     Settings = 4,
+    /// The sender accepts no further streams.
+    GoAway = 7,
 }
 
 /// An HTTP/2 connection with one request, whose frames the test writes.
@@ -85,6 +87,24 @@ impl Http2Request {
     /// Sends a frame without flags on the stream of the request.
     pub async fn send(&mut self, kind: FrameType, payload: &[u8]) {
         self.write(kind, 0, 1, payload).await;
+    }
+
+    /// Ends the body of the request.
+    pub async fn finish(&mut self) {
+        const END_STREAM: u8 = 1;
+        self.write(FrameType::Data, END_STREAM, 1, &[]).await;
+    }
+
+    /// Reads until the server closes the connection.
+    ///
+    /// # Panics
+    /// If that does not happen within [`PATIENCE`].
+    pub async fn skip_to_end(&mut self) {
+        let mut rest = Vec::new();
+        // a reset also ends the connection
+        let _ = tokio::time::timeout(PATIENCE, self.0.read_to_end(&mut rest))
+            .await
+            .expect("the connection is closed");
     }
 
     /// Reads up to and including the next frame of this type.

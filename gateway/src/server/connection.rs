@@ -119,7 +119,7 @@ impl Acceptor {
 }
 
 /// A socket that fails if a write makes no progress for `timeout`, or if it has had no [`Activity`]
-/// for that long. It keeps its permit also as a WebSocket.
+/// for that long after a GOAWAY. It keeps its permit also as a WebSocket.
 pub(super) struct Connection {
     stream: TcpStream,
     timeout: Duration,
@@ -138,7 +138,7 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         while read.is_pending() && self.idle_check.as_mut().poll(cx).is_ready() {
-            if self.activity.was_idle() {
+            if self.activity.end_period() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
             let next = Instant::now() + self.timeout;

@@ -1,17 +1,22 @@
-//! Notices an HTTP/2 connection on which nothing happens: its client sends no requests, or takes no
+//! Ends an HTTP/2 connection on which nothing happens: its client sends no requests, or takes no
 //! responses. hyper would keep it as long as the client answers pings. For HTTP/1.1 it has a
 //! timeout of its own.
+//!
+//! After one idle period, the gateway sends GOAWAY (RFC 9113, section 6.8). A request that crosses
+//! this frame is still served, and the client sends later ones on a new connection. A connection
+//! that is still open after another idle period has a stalled client, and is dropped.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
+use axum_server::ConnectionShutdown;
 use hyper::body::Frame;
 use tower::ServiceExt;
 
@@ -21,7 +26,9 @@ const RESPONSE_BYTES_MIN: usize = 128;
 /// What happens on one connection.
 #[derive(Default)]
 pub(super) struct Activity {
-    is_http2: AtomicBool,
+    /// Sends GOAWAY. The first request of HTTP/2 sets it, so it stays empty for HTTP/1.1.
+    shutdown: OnceLock<ConnectionShutdown>,
+    has_sent_goaway: AtomicBool,
     /// Requests for which the client waits for the gateway.
     working: AtomicUsize,
     has_progressed: AtomicBool,
@@ -31,7 +38,9 @@ impl Activity {
     /// Serves a request of HTTP/2. The gateway works until the head of the response is ready, and
     /// while the body waits for data.
     pub(super) async fn serve(self: Arc<Self>, router: Router, request: Request) -> Response {
-        self.is_http2.store(true, Relaxed);
+        if let Some(shutdown) = request.extensions().get::<ConnectionShutdown>() {
+            self.shutdown.get_or_init(|| shutdown.clone());
+        }
         let _working = Working::new(&self);
         let Ok(response) = router.oneshot(request).await;
         if response.size_hint().exact().is_some() {
@@ -51,10 +60,16 @@ impl Activity {
             .fetch_or(bytes >= RESPONSE_BYTES_MIN, Relaxed);
     }
 
-    /// Whether nothing has happened since the last call.
-    pub(super) fn was_idle(&self) -> bool {
+    /// Ends a period, and sends GOAWAY if nothing has happened in it. Returns whether the
+    /// connection must be dropped, because it is idle although it has got GOAWAY before.
+    pub(super) fn end_period(&self) -> bool {
         let has_progressed = self.has_progressed.swap(false, Relaxed);
-        self.is_http2.load(Relaxed) && self.working.load(Relaxed) == 0 && !has_progressed
+        let is_idle = self.working.load(Relaxed) == 0 && !has_progressed;
+        let Some(shutdown) = self.shutdown.get().filter(|_| is_idle) else {
+            return false;
+        };
+        shutdown.graceful_shutdown();
+        self.has_sent_goaway.swap(true, Relaxed)
     }
 }
 

@@ -108,6 +108,21 @@ fn client_that_stops_reading_is_disconnected() {
     });
 }
 
+/// The client ignores the ping that follows GOAWAY, so the gateway has to drop the connection.
+#[test]
+fn idle_http2_connection_gets_goaway_before_it_is_closed() {
+    run(async {
+        let server = start("idle-timeout", "1s").await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let address = server.http().address();
+        let mut client = Http2Request::post(address, "/healthz", "application/json").await;
+        client.finish().await;
+        client.skip_to(FrameType::Headers).await;
+        client.skip_to(FrameType::GoAway).await;
+        client.skip_to_end().await;
+    });
+}
+
 /// The client keeps the window of its stream at the initial 64 KiB, so the socket itself never
 /// stalls.
 #[test]

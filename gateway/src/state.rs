@@ -127,12 +127,14 @@ impl GatewayState {
             "the gateway is shutting down"
         } else if self.live_hosts().is_empty() {
             "no host is alive"
+        } else if self.catalog().revision > 0 && !self.mesh.is_cut_off() {
+            return Ok(());
+        } else if self.mesh.directory().has_newer_host() {
+            "the cluster has a newer version than this gateway supports: upgrade the gateway"
         } else if self.catalog().revision == 0 {
             "the gateway has not received the catalog yet"
-        } else if self.mesh.is_cut_off() {
-            "the gateway reaches no majority of working hosts in any partition"
         } else {
-            return Ok(());
+            "the gateway reaches no majority of working hosts in any partition"
         };
         Err(ApiError::new(Code::Unavailable, reason).execution(Execution::NotRun))
     }

@@ -42,6 +42,7 @@ mod membership;
 mod messages;
 mod nested_calls;
 mod no_quorum;
+mod outdated_gateway;
 mod output_gate;
 mod placement;
 mod python_workers;

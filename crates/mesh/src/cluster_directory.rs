@@ -46,6 +46,8 @@ pub struct Directory {
     nodes: watch::Sender<BTreeSet<NodeId>>,
     /// The live hosts that can commit nothing.
     unavailable: RwLock<BTreeSet<NodeId>>,
+    /// The live hosts whose active cluster version this process lacks. They refuse its calls.
+    newer: RwLock<BTreeSet<NodeId>>,
     /// The hosts whose answer to a ping is overdue.
     silent: RwLock<BTreeSet<NodeId>>,
     /// For members to which this process has no link, the host that forwards its calls.
@@ -61,6 +63,7 @@ impl Default for Directory {
             stalled: RwLock::default(),
             nodes: watch::Sender::new(BTreeSet::new()),
             unavailable: RwLock::default(),
+            newer: RwLock::default(),
             silent: RwLock::default(),
             detours: watch::Sender::default(),
         }
@@ -331,6 +334,21 @@ impl Directory {
         }
     }
 
+    /// Records the active cluster version of a host, from its answer to a ping.
+    pub(crate) fn set_active_version(&self, node: NodeId, active: ClusterVersion) {
+        if active > ClusterVersion::newest() {
+            self.newer.write().insert(node);
+        } else {
+            self.newer.write().remove(&node);
+        }
+    }
+
+    /// Whether a live host has a cluster version that this process lacks. The host then also
+    /// refuses to send its catalog, so [`Self::catalog`] still has an earlier version.
+    pub fn has_newer_host(&self) -> bool {
+        !self.newer.read().is_empty()
+    }
+
     /// Records whether the answer of a host to a ping is overdue.
     pub(crate) fn set_silent(&self, node: NodeId, is_silent: bool) {
         if is_silent {
@@ -351,7 +369,8 @@ impl Directory {
 
     /// See [`crate::Mesh::is_cut_off`].
     pub(crate) fn is_cut_off(&self) -> bool {
-        let reachable = &self.reachable_nodes() - &self.unavailable.read();
+        let mut reachable = &self.reachable_nodes() - &self.unavailable.read();
+        reachable.retain(|node| !self.newer.read().contains(node));
         let is_reached = |id: &&u64| reachable.contains(&NodeId(**id));
         let lacks_majority = |replicas: &[u64]| {
             !replicas.is_empty() && 2 * replicas.iter().filter(is_reached).count() <= replicas.len()
@@ -371,6 +390,7 @@ impl Directory {
     pub fn remove_live_node(&self, node: NodeId) {
         self.leaders.write().retain(|_, leads| leads.node != node.0);
         self.unavailable.write().remove(&node);
+        self.newer.write().remove(&node);
         self.nodes.send_if_modified(|nodes| nodes.remove(&node));
     }
 }
@@ -395,6 +415,37 @@ mod tests {
             founding,
             ..CatalogView::default()
         })
+    }
+
+    #[test]
+    fn host_with_a_newer_cluster_version_is_no_part_of_a_majority() {
+        let directory = Directory::default();
+        let partition = PartitionInfo {
+            current_nodes: vec![1, 2, 3],
+            ..PartitionInfo::default()
+        };
+        directory.update_catalog(Arc::new(CatalogView {
+            revision: 1,
+            grids: vec![Grid {
+                partitions: vec![partition],
+                ..Grid::default()
+            }],
+            ..CatalogView::default()
+        }));
+        (1..=4).for_each(|node| directory.add_live_node(NodeId(node)));
+        let own = ClusterVersion::newest();
+        let next = ClusterVersion(own.0 + 1);
+
+        // a host of another cluster
+        directory.set_active_version(NodeId(4), next);
+        assert!(directory.has_newer_host() && !directory.is_cut_off());
+        directory.remove_live_node(NodeId(4));
+        assert!(!directory.has_newer_host());
+
+        for (active, is_cut_off) in [(next, true), (own, false)] {
+            (1..=2).for_each(|node| directory.set_active_version(NodeId(node), active));
+            assert_eq!(directory.is_cut_off(), is_cut_off);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! All services as one router, and the operations of their methods.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -12,6 +13,7 @@ use futures::{StreamExt as _, stream};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use oprc_types::limits::{KIB, REQUEST_BYTES_MAX};
+use tokio::time::sleep;
 use tonic::Status;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
@@ -179,6 +181,9 @@ async fn end_response(State(state): State<Arc<GatewayState>>, response: Response
 /// Reports the state of `/readyz` for the whole server, which has the empty name, and for each
 /// service.
 async fn report_health(state: Arc<GatewayState>, reporter: HealthReporter) {
+    /// Answers to pings also change the readiness, and the directory does not report those.
+    const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
     let mut catalogs = state.mesh.directory().watch_catalog();
     let mut hosts = state.mesh.directory().watch_live_nodes();
     let mut detours = state.mesh.directory().watch_detours();
@@ -197,6 +202,7 @@ async fn report_health(state: Arc<GatewayState>, reporter: HealthReporter) {
             Ok(()) = catalogs.changed() => {}
             Ok(()) = hosts.changed() => {}
             Ok(()) = detours.changed() => {}
+            () = sleep(POLL_INTERVAL) => {}
             () = state.shutdown.cancelled() => return,
         }
     }

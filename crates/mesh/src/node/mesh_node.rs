@@ -284,6 +284,7 @@ impl MeshNode {
             return false;
         };
         let active = ClusterVersion(reply.version);
+        self.directory.set_active_version(node, active);
         if active > ClusterVersion::newest() {
             let log =
                 || tracing::error!("the cluster of host {node} {}", active.unsupported_text());

@@ -2,11 +2,12 @@
 //! gets components only from its clients.
 //!
 //! A [`Reference`] names the component. [`web_file`] and [`oci_registry`] fetch it, and
-//! [`registry_login`] finds the user name and password.
+//! [`registry_login`] finds the password or the [`identity_token`] for a registry.
 
 mod component_reference;
 mod download_error;
 mod flags;
+mod identity_token;
 mod oci_registry;
 mod registry_login;
 mod transfer;

@@ -1,11 +1,13 @@
 //! Pulls components from OCI registries, with the crate `oci-client`.
 
 use bytes::Bytes;
+use docker_credential::DockerCredential;
 use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 use oci_client::client::{ClientConfig, ClientProtocol};
 use oci_client::errors::{OciDistributionError, OciError, OciErrorCode};
 use oci_client::manifest::{OciDescriptor, OciManifest, WASM_LAYER_MEDIA_TYPE};
+use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference, RegistryOperation};
 use oprc_types::id::Digest;
 use reqwest::Url;
@@ -13,8 +15,8 @@ use reqwest::Url;
 use super::component_reference::{Image, parse_digest};
 use super::download_error::DownloadError;
 use super::flags::DownloadArgs;
-use super::registry_login;
 use super::transfer::{self, CONNECT_TIMEOUT, READ_TIMEOUT, USER_AGENT};
+use super::{identity_token, registry_login};
 use crate::failure::innermost;
 
 /// Most images of an index, or layers of an image, that an error lists.
@@ -37,7 +39,7 @@ pub(super) async fn pull(
     let failed = |error| registry_error(&image.host, error);
     let client = Client::try_from(client_config(&image.host, args.plain_http)).map_err(failed)?;
     let reference = reference(image, expected);
-    let login = registry_login::find(args, &image.host)?;
+    let login = login(image, &reference, args).await?;
     // A pull logs in by itself, but goes on without a login if that fails, and so hides the cause.
     client
         .auth(&reference, &login, RegistryOperation::Pull)
@@ -60,10 +62,39 @@ pub(super) async fn pull(
     Ok((component, digest))
 }
 
+/// Returns the login for the registry of an image, in the form that the library sends.
+async fn login(
+    image: &Image,
+    reference: &Reference,
+    args: &DownloadArgs,
+) -> Result<RegistryAuth, DownloadError> {
+    Ok(match registry_login::find(args, &image.host)? {
+        None => RegistryAuth::Anonymous,
+        Some(DockerCredential::UsernamePassword(user, password)) => {
+            RegistryAuth::Basic(user, password)
+        }
+        Some(DockerCredential::IdentityToken(token)) => {
+            let scheme = if uses_http(&image.host, args.plain_http) {
+                "http"
+            } else {
+                "https"
+            };
+            let api_url = format!("{scheme}://{}/v2/", reference.resolve_registry());
+            let access = identity_token::exchange(&token, &api_url, image, args.plain_http);
+            access
+                .await?
+                .map_or(RegistryAuth::Anonymous, RegistryAuth::Bearer)
+        }
+    })
+}
+
+fn uses_http(host: &str, plain_http: bool) -> bool {
+    plain_http || Url::parse(&format!("http://{host}")).is_ok_and(|url| transfer::is_local(&url))
+}
+
 fn client_config(host: &str, plain_http: bool) -> ClientConfig {
-    let is_local = Url::parse(&format!("http://{host}")).is_ok_and(|url| transfer::is_local(&url));
     ClientConfig {
-        protocol: if plain_http || is_local {
+        protocol: if uses_http(host, plain_http) {
             ClientProtocol::Http
         } else {
             ClientProtocol::Https

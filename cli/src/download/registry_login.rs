@@ -1,34 +1,29 @@
-//! The user name and password for a registry.
+//! The login for a registry: from the flags, or from what `docker login` has stored in Docker's
+//! configuration or in a credential helper.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{env, io};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use oci_client::secrets::RegistryAuth;
-use serde::Deserialize;
+use docker_credential::{CredentialRetrievalError, DockerCredential, get_credential_from_reader};
 
 use super::download_error::DownloadError;
 use super::flags::DownloadArgs;
+use crate::terminal::message;
 
-/// The part of Docker's configuration with the logins. A login in a credential store has no text
-/// here.
-#[derive(Deserialize)]
-struct DockerConfig {
-    #[serde(default)]
-    auths: BTreeMap<String, DockerLogin>,
-}
+/// The names under which Docker and podman store the login for Docker Hub.
+const DOCKER_HUB_KEYS: [&str; 2] = ["https://index.docker.io/v1/", "docker.io"];
+/// What a credential helper prints if it has no login for a host.
+const NOT_IN_HELPER: &str = "credentials not found";
 
-#[derive(Deserialize)]
-struct DockerLogin {
-    #[serde(default)]
-    auth: String,
-}
-
-/// The login for a host: from the flags, otherwise from Docker's configuration. Anonymous if
+/// Returns the login for a host: from the flags, otherwise from Docker's configuration. `None` if
 /// neither has one.
-pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<RegistryAuth, DownloadError> {
+///
+/// # Errors
+/// Docker's configuration exists, but cannot be read or is malformed.
+pub(super) fn find(
+    args: &DownloadArgs,
+    host: &str,
+) -> Result<Option<DockerCredential>, DownloadError> {
     // The manifest of a project names the host, and its author need not be the owner of the
     // password.
     let is_own_host = args
@@ -38,18 +33,17 @@ pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<RegistryAuth, Down
     if is_own_host
         && let (Some(user), Some(password)) = (&args.registry_user, &args.registry_password)
     {
-        return Ok(RegistryAuth::Basic(
+        let password = password.reveal().to_owned();
+        return Ok(Some(DockerCredential::UsernamePassword(
             user.clone(),
-            password.reveal().to_owned(),
-        ));
+            password,
+        )));
     }
     let Some(file) = docker_config_file() else {
-        return Ok(RegistryAuth::Anonymous);
+        return Ok(None);
     };
     let text = match oprc_text::read(&file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(RegistryAuth::Anonymous);
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         result => result,
     };
     let login = text.and_then(|text| find_in_docker_config(text.as_bytes(), host));
@@ -60,38 +54,40 @@ pub(super) fn find(args: &DownloadArgs, host: &str) -> Result<RegistryAuth, Down
 }
 
 fn docker_config_file() -> Option<PathBuf> {
-    let is_set = |path: &PathBuf| !path.as_os_str().is_empty();
-    let dir = env::var_os("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .filter(is_set);
+    let dir = env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let default = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".docker"));
     Some(dir.or_else(default)?.join("config.json"))
 }
 
-fn find_in_docker_config(text: &[u8], host: &str) -> io::Result<RegistryAuth> {
-    let config: DockerConfig = serde_json::from_slice(text)?;
-    let mut logins = config
-        .auths
-        .into_iter()
-        .filter(|(key, login)| host_of(key) == host && !login.auth.is_empty());
-    let Some((_, login)) = logins.next() else {
-        return Ok(RegistryAuth::Anonymous);
+/// A login that cannot be read, as with a locked or missing credential helper, gets only a warning,
+/// because a public image needs no login.
+fn find_in_docker_config(text: &[u8], host: &str) -> io::Result<Option<DockerCredential>> {
+    let keys: &[&str] = if host == "docker.io" {
+        &DOCKER_HUB_KEYS
+    } else {
+        &[host]
     };
-    decode(&login.auth).ok_or_else(|| {
-        io::Error::other(format!(
-            "the login for {host} is not USER:PASSWORD in Base64"
-        ))
-    })
+    for key in keys {
+        match get_credential_from_reader(text, key) {
+            Ok(login) => return Ok(Some(login)),
+            Err(CredentialRetrievalError::NoCredentialConfigured) => {}
+            Err(CredentialRetrievalError::HelperFailure { stdout, .. })
+                if stdout.contains(NOT_IN_HELPER) => {}
+            Err(CredentialRetrievalError::ConfigReadError) => {
+                return Err(io::Error::other("it is no valid configuration of Docker"));
+            }
+            Err(error) => {
+                message::print(&format!(
+                    "warning: continuing without Docker's login for {host}: {error}"
+                ));
+                break;
+            }
+        }
+    }
+    Ok(None)
 }
 
-fn decode(auth: &str) -> Option<RegistryAuth> {
-    let text = String::from_utf8(STANDARD.decode(auth).ok()?).ok()?;
-    let (user, password) = text.split_once(':')?;
-    Some(RegistryAuth::Basic(user.to_owned(), password.to_owned()))
-}
-
-/// The host of a key: `ghcr.io`, or a URL such as `https://index.docker.io/v1/`, the key of Docker
-/// Hub.
+/// The host of a name such as `ghcr.io`, or of a URL such as `https://index.docker.io/v1/`.
 fn host_of(key: &str) -> &str {
     let address = key.split_once("://").map_or(key, |(_, address)| address);
     match address.split('/').next().unwrap_or_default() {
@@ -105,31 +101,46 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    fn password_of(user: &str) -> DockerCredential {
+        DockerCredential::UsernamePassword(user.to_owned(), "1".to_owned())
+    }
+
     #[test]
     fn login_is_found_by_the_host() {
         let config = br#"{
             "auths": {
                 "ghcr.io": { "auth": "Z2g6MQ==" },
-                "https://index.docker.io/v1/": { "auth": "aHViOjE=", "email": "" },
+                "https://quay.example/v2/": { "username": "quay", "password": "1" },
+                "acme.azurecr.io": { "auth": "MDo=", "identitytoken": "refresh" },
                 "localhost:5000": {}
-            },
-            "credsStore": "desktop"
+            }
         }"#;
         let login = |host: &str| find_in_docker_config(config, host).unwrap();
-        let of = |user: &str| RegistryAuth::Basic(user.to_owned(), "1".to_owned());
-        assert_eq!(login("ghcr.io"), of("gh"));
-        assert_eq!(login("docker.io"), of("hub"));
-        for host in ["localhost:5000", "localhost", "io", ""] {
-            assert_eq!(login(host), RegistryAuth::Anonymous, "{host}");
+        assert_eq!(login("ghcr.io"), Some(password_of("gh")));
+        assert_eq!(login("quay.example"), Some(password_of("quay")));
+        let token = DockerCredential::IdentityToken("refresh".to_owned());
+        assert_eq!(login("acme.azurecr.io"), Some(token));
+        for host in ["localhost:5000", "localhost", "docker.io", "io", ""] {
+            assert_eq!(login(host), None, "{host}");
+        }
+    }
+
+    #[test]
+    fn login_for_docker_hub_is_found_under_each_of_its_names() {
+        for key in [
+            "https://index.docker.io/v1/",
+            "index.docker.io",
+            "docker.io",
+        ] {
+            let config = serde_json::json!({ "auths": { key: { "auth": "aHViOjE=" } } });
+            let login = find_in_docker_config(config.to_string().as_bytes(), "docker.io");
+            assert_eq!(login.unwrap(), Some(password_of("hub")), "{key}");
         }
     }
 
     #[test]
     fn configuration_can_have_no_logins() {
-        assert_eq!(
-            find_in_docker_config(b"{}", "ghcr.io").unwrap(),
-            RegistryAuth::Anonymous
-        );
+        assert_eq!(find_in_docker_config(b"{}", "ghcr.io").unwrap(), None);
         assert!(find_in_docker_config(b"auths", "ghcr.io").is_err());
     }
 }

@@ -52,7 +52,11 @@ pub(super) async fn download(
 
 /// Checks a URL that the server at `previous` has named: HTTPS never leads to HTTP, and HTTP to
 /// another machine needs the flag.
-fn check_next(previous: &Url, next: &Url, plain_http: bool) -> Result<(), DownloadError> {
+pub(super) fn check_next(
+    previous: &Url,
+    next: &Url,
+    plain_http: bool,
+) -> Result<(), DownloadError> {
     let host = |url: &Url| url.host_str().unwrap_or_default().to_owned();
     match (previous.scheme(), next.scheme()) {
         (_, "https") => Ok(()),

@@ -1,6 +1,7 @@
 //! `oprc deploy` with components from web servers and OCI registries: the command downloads and
 //! checks them.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -12,7 +13,9 @@ use oprc_tests::{
 };
 use oprc_types::id::Digest;
 use oprc_types::limits::COMPONENT_BYTES_MAX;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
 
 use crate::classes::uploads::padded;
 
@@ -260,6 +263,132 @@ fn private_image_needs_a_login() {
         )
         .await
         .ok();
+    });
+}
+
+/// Starts a token service that gives the access token `abc` for the refresh token `a+b`. Returns
+/// its URL.
+async fn token_service() -> String {
+    const FORM: &str = "grant_type=refresh_token&refresh_token=a%2Bb&client_id=oprc&service=tests\
+        &scope=repository%3Aacme%2Fcounter%3Apull";
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/token", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = Vec::new();
+            // the scope ends a form, and an empty line ends a GET
+            while !(request.ends_with(b"%3Apull")
+                || request.starts_with(b"GET") && request.ends_with(b"\r\n\r\n"))
+            {
+                assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
+            }
+            let response = if request.ends_with(FORM.as_bytes()) {
+                "HTTP/1.1 200 OK\r\n\r\n{\"access_token\":\"abc\"}"
+            } else {
+                "HTTP/1.1 401 Unauthorized\r\n\r\n"
+            };
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    url
+}
+
+/// Deploys an image with this configuration of Docker, and with the shell script `helper` as the
+/// credential helper `tests`.
+async fn deploy_with_docker(
+    server: &Server,
+    registry: &FileServer,
+    config: Value,
+    helper: &str,
+) -> Cli {
+    let docker = tempfile::tempdir().unwrap();
+    std::fs::write(docker.path().join("config.json"), config.to_string()).unwrap();
+    let program = docker.path().join("docker-credential-tests");
+    std::fs::write(&program, format!("#!/bin/sh\nread -r host\n{helper}\n")).unwrap();
+    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let folder = docker.path().to_str().unwrap();
+    let path = format!("{folder}:{}", std::env::var("PATH").unwrap());
+    let image = format!("oci://{}/acme/counter:1", registry.address());
+    deploy(
+        server,
+        &image,
+        &[],
+        &[("DOCKER_CONFIG", folder), ("PATH", &path)],
+    )
+    .await
+}
+
+#[test]
+fn identity_token_is_exchanged_for_an_access_token() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let registry = FileServer::new().await;
+        let challenge = format!(
+            "Bearer realm=\"{}\",service=\"tests\"",
+            token_service().await
+        );
+        add_image(&registry, "1", |content| ServedFile::Protected {
+            authorization: "Bearer abc".to_owned(),
+            challenge: challenge.clone(),
+            content,
+        });
+        let stored = |token: &str| {
+            let login = json!({ "auth": STANDARD.encode("0000:"), "identitytoken": token });
+            json!({ "auths": { registry.address(): login } })
+        };
+
+        deploy_with_docker(&server, &registry, stored("a+b"), "")
+            .await
+            .ok();
+        let refused = deploy_with_docker(&server, &registry, stored("expired"), "").await;
+        let error = refused.fails(1);
+        assert!(
+            error.contains("docker login") && !error.contains("expired"),
+            "{error}"
+        );
+
+        let helper = r#"echo '{"Username":"<token>","Secret":"a+b"}'"#;
+        let config = json!({ "credsStore": "tests" });
+        deploy_with_docker(&server, &registry, config, helper)
+            .await
+            .ok();
+    });
+}
+
+#[test]
+fn credential_helper_gives_the_login_and_its_failure_leaves_public_images() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let private = FileServer::new().await;
+        add_image(&private, "1", protected("me", "secret"));
+        let address = private.address();
+        let helper =
+            format!(r#"[ "$host" = {address} ] && echo '{{"Username":"me","Secret":"secret"}}'"#);
+        let config = json!({ "credHelpers": { address: "tests" } });
+        deploy_with_docker(&server, &private, config, &helper)
+            .await
+            .ok();
+
+        let public = FileServer::new().await;
+        add_image(&public, "1", ServedFile::Content);
+        for (store, helper, warns) in [
+            (
+                "tests",
+                "echo credentials not found in native keychain; exit 1",
+                false,
+            ),
+            ("tests", "echo the keychain is locked; exit 1", true),
+            ("not-installed", "", true),
+        ] {
+            let config = json!({ "credsStore": store });
+            let deployed = deploy_with_docker(&server, &public, config, helper).await;
+            assert_eq!(
+                deployed.err.contains("without Docker's login"),
+                warns,
+                "{deployed:?}"
+            );
+            deployed.ok();
+        }
     });
 }
 

@@ -84,6 +84,9 @@ fn select(request: &HandleHttp, tag: &str, size: u64) -> (StatusCode, Range<u64>
 
 /// Returns what a file has of one range of bytes. `None` for anything else, such as several
 /// ranges, which a server may ignore.
+///
+/// `Range` of the crate `headers` does not fit: it drops a suffix that is longer than the file,
+/// although such a suffix selects the whole file (RFC 9110, 14.1.2).
 fn parse_range(range: &str, size: u64) -> Option<Range<u64>> {
     let number = |text: &str| text.parse::<u64>().ok();
     match range.strip_prefix("bytes=")?.split_once('-')? {

@@ -344,7 +344,8 @@ pub(crate) fn tied(program: impl AsRef<OsStr>) -> Command {
     };
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if text.starts_with("OPRC_") || text.starts_with("AWS_") || name == "RUST_LOG" {
+        let prefixes = ["OPRC_", "AWS_", "AZURE_", "GOOGLE_"];
+        if prefixes.iter().any(|prefix| text.starts_with(prefix)) || name == "RUST_LOG" {
             command.env_remove(name);
         }
     }

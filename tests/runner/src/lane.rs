@@ -15,7 +15,8 @@ use std::time::Duration;
 use crate::priority::Priority;
 
 /// Parts of the names of tests that wait for half a minute or more, and compute next to nothing.
-const WAITING: [&str; 3] = [
+const WAITING: [&str; 4] = [
+    "::slow_bucket::waits_",
     "mesh/integration ",
     "::schedule_runs_in_time_and_is_listed",
     "::task_streams_for_two_minutes",

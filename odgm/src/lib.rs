@@ -80,7 +80,7 @@ pub use partition::conflicts::{CommitCheck, Conflicts, conflict};
 pub use partition::handle::Partition;
 pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
 pub use partition::{Cancellation, READY_HORIZON};
-pub use raft::{AwakeGuard, ReplayedLogs, RestoredGroup};
+pub use raft::{AwaitedCall, AwakeGuard, Handover, ReplayedLogs, RestoredGroup};
 pub use records::{
     AsyncInvocation, BeginLock, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
     Connection, DELETION_TIMER, DUE_FIELDS_TIMER, DeadLetterAction, DeadLetterKey,

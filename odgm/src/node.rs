@@ -22,7 +22,7 @@ use crate::catalog_client::Catalog;
 use crate::cluster::PeerRequests;
 use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
 use crate::cluster::health::HealthMonitor;
-use crate::cluster::leadership_drain::{drain, led_groups};
+use crate::cluster::leadership_drain::{drain, led_groups, stop_calls};
 use crate::error::{OdgmError, blocking};
 use crate::leader_tasks::while_leading;
 use crate::load_statistics::ProcessorMonitor;
@@ -383,12 +383,28 @@ impl Odgm {
     }
 
     /// Transfers all leaderships to other hosts, and takes part in no further election. Call this
-    /// before a shutdown, while the mesh is still connected. Takes up to 5 s, after up to 20 s for
-    /// running tasks. Returns how many groups this host still leads.
+    /// before a shutdown, while the mesh is still connected. Each group first lets its running
+    /// calls finish. Returns how many groups this host still leads although they have other voters.
     pub async fn drain(&self) -> usize {
         self.report_stopping();
-        let led = led_groups(&self.partitions, Group::is_leader);
-        drain(led, self.context.rpc.peers(), self.node_id()).await
+        let mut drained = Vec::new();
+        let mut remaining = 0;
+        // A split that ends meanwhile gives this host another group.
+        loop {
+            let mut led = led_groups(&self.partitions, Group::is_leader);
+            led.retain(|led| !drained.contains(&led.group.id()));
+            if led.is_empty() {
+                return remaining;
+            }
+            drained.extend(led.iter().map(|led| led.group.id()));
+            remaining += drain(led, self.context.rpc.peers(), self.node_id()).await;
+        }
+    }
+
+    /// Lets the running calls finish in the groups that this host still leads after
+    /// [`Self::drain`]. From now on, a new call has no effect outside its object.
+    pub async fn stop_calls(&self) {
+        stop_calls(led_groups(&self.partitions, Group::is_leader)).await;
     }
 
     /// Accepts no further commits, waits for pending ones, flushes all data and stops all tasks.

@@ -267,7 +267,7 @@ impl Directory {
     /// cannot commit or is unreachable, it no longer counts as the leader.
     pub fn record_failure(&self, partition: PartitionId, node: NodeId, problem: &Problem) {
         let leads_no_more = match problem.kind() {
-            Code::NotLeader => true,
+            Code::NotLeader => !problem.is_handover(),
             Code::Unavailable | Code::NoQuorum => problem.execution() == Execution::NotRun,
             _ => false,
         };

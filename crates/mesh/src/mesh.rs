@@ -34,8 +34,9 @@ use oprc_types::wire::{
     Answer, JoinFault, LeaderAnnouncement, Leadership, Op, Operation, Revision,
 };
 
-/// How long [`Mesh::close`] waits for running requests.
-const CLOSE_MS_MAX: u64 = 5_000;
+/// How long [`Mesh::close`] waits for the requests that run no call, such as a long poll or the
+/// wait for a deployment. Their senders continue with another host.
+const OTHER_REQUESTS_WAIT: Duration = Duration::from_secs(5);
 
 /// How long [`Mesh::is_id_in_use`] waits to see any other host.
 const FIRST_HOST_WAIT: Duration = Duration::from_secs(1);
@@ -347,13 +348,14 @@ impl Mesh {
         }
     }
 
-    /// Leaves the mesh. Rejects new requests, waits up to 5 s for running ones, and closes the
-    /// session. Datagrams are still sent and received during the wait.
+    /// Leaves the mesh. Rejects new requests, lets each running call finish within its deadline,
+    /// and closes the session. Datagrams are still sent and received during the wait.
     pub async fn close(&self) {
         self.node.shutdown.cancel();
         self.node.tasks.close();
-        let drained =
-            tokio::time::timeout(Duration::from_millis(CLOSE_MS_MAX), self.node.tasks.wait()).await;
+        self.node.calls.close();
+        self.node.calls.wait().await;
+        let drained = tokio::time::timeout(OTHER_REQUESTS_WAIT, self.node.tasks.wait()).await;
         if drained.is_err() {
             tracing::warn!("left the mesh although requests were still running");
         }

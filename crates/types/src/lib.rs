@@ -25,6 +25,7 @@ pub mod float;
 pub mod future;
 #[cfg(test)]
 mod fuzz_tests;
+pub mod handover;
 mod http_table;
 pub mod id;
 pub mod indexes;

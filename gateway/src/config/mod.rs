@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use oprc_telemetry::metrics::MetricSource;
-use oprc_types::limits::MIB;
+use oprc_types::handover::HANDOVER_WAIT_MS_MAX;
+use oprc_types::limits::{DEADLINE_MS_MAX, MIB, WALL_MS};
 use oprc_types::rate_limits::RateLimits;
 use oprc_types::wire::Consistency;
 
@@ -70,7 +71,8 @@ pub struct GatewayConfig {
     /// time.
     pub header_ms: u64,
     /// Time that requests in progress have to finish at shutdown, before their connections are
-    /// closed.
+    /// closed. By default it is longer than the deadline of any call, so it ends only slow
+    /// transfers.
     pub drain_ms: u64,
     /// Further metrics of this process, for the metrics page of the gateway.
     pub metric_sources: MetricSources,
@@ -122,7 +124,7 @@ impl Default for GatewayConfig {
             upload_ms: 600_000,
             idle_ms: 60_000,
             header_ms: 10_000,
-            drain_ms: 15_000,
+            drain_ms: DEADLINE_MS_MAX.max(WALL_MS.cap + HANDOVER_WAIT_MS_MAX) + 5_000,
             metric_sources: MetricSources::default(),
         }
     }

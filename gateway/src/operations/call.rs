@@ -337,7 +337,11 @@ impl InvocationRequest<'_> {
             self.check_key()?;
             let _permit = payer.admit_call(class).await?;
             let deadline = self.context.call_deadline(class);
-            let answer = state.cluster.call(target, deadline, request).await;
+            let extension = self.context.deadline.extension();
+            let answer = state
+                .cluster
+                .call_with_extension(target, deadline, extension, request)
+                .await;
             let answer = answer.inspect_err(|problem| {
                 if problem.is_shed {
                     state.limits.note_shed(class);

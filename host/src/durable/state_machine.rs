@@ -21,7 +21,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use oprc_odgm::{BeginLock, Commit, CommitReply, LockChange, NewInputs, Rejection};
+use oprc_odgm::{BeginLock, Commit, CommitReply, Handover, LockChange, NewInputs, Rejection};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::version::Feature;
 use oprc_types::wire::TurnAge;
@@ -148,6 +148,8 @@ pub(crate) struct DurableTurn {
     location: ObjectLocation,
     /// An empty commit with the fences of the run's snapshot.
     fences: Commit,
+    /// See [`TurnSnapshot::handover`].
+    handover: Option<Handover>,
 }
 
 /// The changes of a lock that are not known to be committed. A guest that gives up a request
@@ -180,6 +182,7 @@ impl DurableTurn {
             turns: turns.clone(),
             key: LockKey::at(&snapshot.location, &snapshot.class, &snapshot.object),
             location: snapshot.location.clone(),
+            handover: snapshot.handover(),
         }
     }
 
@@ -394,6 +397,9 @@ impl DurableTurn {
     ) -> Result<CommitReply, Problem> {
         let mut commit = self.fences.clone();
         if let LockChange::Begin(_) = change {
+            if let Some(handover) = &self.handover {
+                return Err(handover.refusal());
+            }
             // A turn that another method waits for is always admitted, because that one can only
             // finish after it.
             let callers = &self.record.invoke.chain;

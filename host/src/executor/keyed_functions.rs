@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use oprc_odgm::{Partition, StoredResult};
+use oprc_odgm::{AwaitedCall, Partition, StoredResult};
 use oprc_types::error::{Code, Problem};
 use oprc_types::version::Feature;
 use oprc_types::wire::{Consistency, Invoked};
@@ -69,6 +69,7 @@ pub(crate) async fn run_keyed(
         });
     }
     idempotency.check_not_ended(|| partition.now_ms())?;
+    let _awaited = admit_function(partition, call)?;
 
     let outcome_of = |result| {
         let mut outcome = idempotency.outcome(result, &class.class.settings.limits);
@@ -109,6 +110,7 @@ pub(crate) async fn run_asynchronous(
     partition: &Arc<Partition>,
     key: &InvocationKey,
 ) -> Result<Invoked, Problem> {
+    let _awaited = admit_function(partition, call)?;
     let claim = match call.source {
         TurnSource::AsyncInvocation { revived, .. } if needs_claim(class, call.method) => {
             let retention_ms = client_retention_ms(&class.class.settings.limits);
@@ -119,6 +121,18 @@ pub(crate) async fn run_asynchronous(
         _ => None,
     };
     run_function(&turns.guests, class, call, claim.as_ref()).await
+}
+
+/// Makes the planned handovers of `partition` wait for a function that runs on its leader.
+///
+/// # Errors
+/// `not-leader` at the end of a handover. The next leader runs the function.
+pub(crate) fn admit_function(
+    partition: &Partition,
+    call: &MethodCall<'_>,
+) -> Result<AwaitedCall, Problem> {
+    let admission = partition.register_call(call.deadline, false);
+    admission.map_err(|handover| handover.refusal())
 }
 
 /// Whether each retry of the call gets this failure.

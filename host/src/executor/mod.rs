@@ -23,6 +23,7 @@ pub(crate) mod state_upgrade;
 mod step_failures;
 mod turn_commit;
 mod turn_executor;
+pub(crate) mod unbound_calls;
 pub(crate) mod workflow_turn;
 
 pub(crate) use read_only::run_read_only;

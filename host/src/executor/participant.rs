@@ -189,7 +189,7 @@ async fn call_object(
 
     let locked = match known {
         Some(locked) => locked,
-        None => match lock(turns, class, object, location, &call).await {
+        None => match lock(turns, class, object, location, &call, &scope.transaction).await {
             Ok(locked) => locked,
             Err(problem) => {
                 running.end(None);
@@ -275,7 +275,9 @@ async fn lock(
     object: &ObjectId,
     location: ObjectLocation,
     call: &MethodCall<'_>,
+    transaction: &Transaction,
 ) -> Result<Box<LockedObject>, Problem> {
+    let until = Instant::now() + Duration::from_millis(transaction.left_ms);
     check_class(call.invoke.class_id, location.class)?;
     location.partition.leader_term()?; // otherwise the call would wait for nothing
 
@@ -300,7 +302,7 @@ async fn lock(
         call.check_readonly(class.is_readonly(call.method))?;
 
         let location = turns.locator.locate_for(&class.class, name, object)?;
-        let snapshot = TurnSnapshot::for_turn(name, object, location, speculative)?;
+        let mut snapshot = TurnSnapshot::for_turn(name, object, location, speculative)?;
         if snapshot.is_of_earlier_term() {
             ticket.pipeline().abort();
             continue;
@@ -312,6 +314,8 @@ async fn lock(
             continue;
         }
 
+        // A transaction has no effects before its commit, so it also runs if it is not awaited.
+        snapshot.admit(until, true);
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),

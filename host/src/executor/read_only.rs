@@ -1,8 +1,10 @@
 //! Read-only methods, which need neither the mailbox nor a commit, unless they are the first to use
 //! an initial value or a new state version.
 
+use std::pin::pin;
+
 use oprc_mesh::listings::Contention;
-use oprc_odgm::{Read, Reader};
+use oprc_odgm::{Handover, Read, Reader};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::read_set::Dependency;
@@ -78,6 +80,7 @@ async fn run_once(
     }
     precondition::check_call(&turns.guests.objects.receivers, call, &snapshot)?;
     let tag = snapshot.base();
+    let handover = snapshot.admit(call.deadline, !call.invoke.chain.is_empty());
 
     let guests = &turns.guests;
     let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
@@ -86,7 +89,8 @@ async fn run_once(
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call }).into();
-    let (result, mut run) = guests.attempt(class, call, context, run, |_| false).await;
+    let attempt = pin!(guests.attempt(class, call, context, run, |_| false));
+    let (result, mut run) = Handover::interrupt(handover, attempt).await?;
     *session = std::mem::take(&mut run.external.session);
     let needs_turn = run.has_initialized && result.is_ok() && !only_authorizes;
     let mut outcome = if needs_turn {

@@ -18,7 +18,7 @@ use std::time::Duration;
 use futures::future::poll_immediate;
 use oprc_mesh::Mesh;
 use oprc_mesh::listings::Contention;
-use oprc_odgm::{Odgm, Rejection};
+use oprc_odgm::{Handover, Odgm, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::Backoff;
@@ -35,6 +35,7 @@ use super::precondition;
 use super::run_outcome::RunOutcome;
 use super::running_functions::RunningFunctions;
 use super::state_upgrade::upgrade_state;
+use super::unbound_calls::UnboundCalls;
 use super::workflow_turn::run_workflow;
 use crate::atomic::transaction_scope::Transactions;
 use crate::commit::expiry_turn::write_set_of_expiry;
@@ -90,6 +91,7 @@ pub(crate) struct TurnExecutor {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) output_starts: OutputStarts,
     pub(super) functions: RunningFunctions,
+    pub(crate) unbound_calls: UnboundCalls,
 }
 
 /// A turn with a ticket for its object's mailbox.
@@ -142,6 +144,7 @@ impl TurnExecutor {
             },
             output_starts: OutputStarts::default(),
             functions: RunningFunctions::default(),
+            unbound_calls: UnboundCalls::default(),
             metrics,
             mailboxes,
             durable,
@@ -292,12 +295,15 @@ impl TurnExecutor {
             }
 
             // Permit and run. The runtime takes the permit when it starts the guest. An operator
-            // can interrupt the run.
+            // can interrupt the run, and so can a handover that does not wait for it.
+            let is_nested =
+                matches!(request.body, TurnBody::Method(call) if !call.invoke.chain.is_empty());
+            let handover = snapshot.admit(request.deadline, is_nested);
             let calling_turn = &ticket.pipeline().calling_turn;
             let outcome = {
                 let run = pin!(self.run_body(request, body, snapshot, turn.has_effects));
                 let run = pin!(ticket.run_for(request.client(), run));
-                calling_turn.run(run).await
+                Handover::interrupt(handover, pin!(calling_turn.run(run))).await?
             };
             if outcome.as_ref().is_none_or(RunOutcome::has_effects) {
                 turn.has_effects = true;

@@ -21,7 +21,7 @@ use super::tasks::run_attempt;
 use crate::commit::deletion::being_deleted;
 use crate::components::class_registry::LoadedClass;
 use crate::durable::registry::{LockKey, UnfinishedTurn};
-use crate::executor::keyed_functions::run_asynchronous;
+use crate::executor::keyed_functions::{admit_function, run_asynchronous};
 use crate::executor::{TurnExecutor, run_read_only};
 use crate::guest::runner::run_function;
 use crate::invocations::{InvocationGuard, InvocationKey, RunningInvocations, cancelled};
@@ -208,6 +208,7 @@ async fn run_message(
         return Box::pin(attempt).await.map(DeliveryOutcome::Returned);
     }
     let Some(object) = object else {
+        let _awaited = admit_function(&*turns.locator.partition(partition)?, &call)?;
         run_function(&turns.guests, &class, &call, None).await?;
         return Ok(DeliveryOutcome::Ran);
     };

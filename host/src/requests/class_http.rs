@@ -114,6 +114,7 @@ async fn run_handler(
     response: Arc<ReceivedResponse>,
     deadline: Instant,
 ) -> Result<(), Problem> {
+    let _running = turns.unbound_calls.admit()?;
     let (body, _guard) = upload.unzip();
     let name = ClassName::parse(&request.class)?;
     let begun = Instant::now();

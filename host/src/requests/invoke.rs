@@ -177,6 +177,11 @@ async fn dispatch(
             let at = InvocationLocation::find(turns, name, None, &invoke.invocation)?;
             return Box::pin(run_keyed(turns, &class, &call, &at.partition, &at.key)).await;
         }
+        // A nested call is always admitted, because its caller may have to finish on this host.
+        let is_outermost = invoke.chain.is_empty();
+        let _running = is_outermost
+            .then(|| turns.unbound_calls.admit())
+            .transpose()?;
         let result = run_function(&turns.guests, &class, &call, None).await;
         call.yield_to_other_calls().await;
         return result;

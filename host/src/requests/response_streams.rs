@@ -27,7 +27,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use uuid::Uuid;
+
+use crate::executor::unbound_calls::UnboundCalls;
 
 /// A response that is incomplete this long after its beginning is streamed. Others have a length
 /// and a definite result.
@@ -49,6 +52,7 @@ pub(crate) struct ResponseStreams {
     node: NodeId,
     /// By the number of the stream.
     streams: Arc<Mutex<HashMap<u64, Arc<Stream>>>>,
+    calls: UnboundCalls,
 }
 
 struct Stream {
@@ -56,6 +60,8 @@ struct Stream {
     /// How the handler has ended. Each waiting read has a receiver.
     ended: watch::Sender<Option<Ended>>,
     was_read: AtomicBool,
+    /// A host that stops waits until the gateway has read the whole response.
+    _running: TaskTrackerToken,
 }
 
 /// Returns the number of a new stream. It is random: after a restart of the host, a client must not
@@ -95,10 +101,11 @@ impl Drop for RunningHandler {
 }
 
 impl ResponseStreams {
-    /// Creates the streams of the host `node`.
-    pub(crate) fn new(node: NodeId) -> Self {
+    /// Creates the streams of the host `node`. Each stream counts among the `calls`.
+    pub(crate) fn new(node: NodeId, calls: UnboundCalls) -> Self {
         Self {
             node,
+            calls,
             streams: Arc::default(),
         }
     }
@@ -215,6 +222,7 @@ impl ResponseStreams {
             response: handler.response.clone(),
             ended: watch::Sender::new(None),
             was_read: AtomicBool::new(false),
+            _running: self.calls.extend(),
         });
         self.streams.lock().insert(number, stream.clone());
 
@@ -286,7 +294,7 @@ mod tests {
 
     #[tokio::test]
     async fn abandoned_handler_runs_to_its_end() {
-        let streams = ResponseStreams::new(NodeId(7));
+        let streams = ResponseStreams::new(NodeId(7), UnboundCalls::default());
         let end = keep(&streams);
         let mut abandoned = Box::pin(streams.abandon(1));
         assert!((&mut abandoned).now_or_never().is_none());
@@ -298,7 +306,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stream_is_forgotten_without_reads_but_not_while_one_waits() {
-        let streams = ResponseStreams::new(NodeId(7));
+        let streams = ResponseStreams::new(NodeId(7), UnboundCalls::default());
         let end = keep(&streams);
         let read = tokio::time::timeout(5 * UNREAD_TIME_MAX, streams.read(1));
         assert!(read.await.is_err() && streams.find(1).is_some());
@@ -309,7 +317,7 @@ mod tests {
 
     #[tokio::test]
     async fn failure_of_the_handler_ends_its_stream() {
-        let streams = ResponseStreams::new(NodeId(7));
+        let streams = ResponseStreams::new(NodeId(7), UnboundCalls::default());
         keep(&streams)
             .send(Err(Problem::new(Code::Trap, "no")))
             .unwrap();

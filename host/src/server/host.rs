@@ -31,6 +31,7 @@ use crate::durable::lock_record::locked_components;
 use crate::events::publish;
 use crate::executor::TurnExecutor;
 use crate::executor::idle_upgrades::upgrade_in_background;
+use crate::executor::unbound_calls::UnboundCalls;
 use crate::messages::delivery_loop;
 use crate::messages::lifetimes::adjust_lifetimes;
 use crate::recovery;
@@ -92,6 +93,7 @@ pub struct Host {
     stop: CancellationToken,
     /// Cancelled when the host has drained, to end requests that wait for events or logs.
     drained: CancellationToken,
+    unbound_calls: UnboundCalls,
     metric_sources: Vec<Arc<dyn MetricSource>>,
 }
 
@@ -141,6 +143,7 @@ impl Host {
         let metrics = HostMetrics {
             turns: turns.clone(),
         };
+        let unbound_calls = turns.unbound_calls.clone();
         let server = Arc::new(Server {
             mesh: mesh.clone(),
             odgm: odgm.clone(),
@@ -154,7 +157,7 @@ impl Host {
             drained: CancellationToken::new(),
             turns,
             invocations: Arc::default(),
-            response_streams: ResponseStreams::new(odgm.node_id()),
+            response_streams: ResponseStreams::new(odgm.node_id(), unbound_calls.clone()),
             uploads: Arc::default(),
             connections: Arc::default(),
         });
@@ -165,6 +168,7 @@ impl Host {
             tasks,
             stop,
             drained: server.drained.clone(),
+            unbound_calls,
         };
         let classes = &server.turns.classes;
         host.spawn(warm_up::run(classes.clone(), compile_wait));
@@ -246,10 +250,9 @@ impl Host {
         self.metric_sources.clone()
     }
 
-    /// Transfers the leadership of this host's partitions to other hosts, for up to 5 s. The host
-    /// reports that it is not ready, but still serves requests, which it forwards to the new
-    /// leaders. Compilations end, and gateways repeat their deployments on another host. Partitions
-    /// with running tasks first wait for them, for up to 20 s.
+    /// Lets the running calls finish, and transfers the leadership of this host's partitions to
+    /// other hosts. The host reports that it is not ready, and new functions run elsewhere.
+    /// Compilations end, and gateways repeat their deployments on another host.
     pub async fn drain(&self) {
         self.odgm.report_stopping();
         let _drained = self.drained.clone().drop_guard();
@@ -257,13 +260,14 @@ impl Host {
         if self.odgm.poisoned().borrow().is_some() {
             return; // the storage failed, so the other hosts elect new leaders after their timeout
         }
-        let remaining = self.odgm.drain().await;
+        let (remaining, ()) = tokio::join!(self.odgm.drain(), self.unbound_calls.finish());
         if remaining > 0 {
             tracing::warn!(
                 groups = remaining,
                 "no other host took over all groups; they wait for an election"
             );
         }
+        self.odgm.stop_calls().await;
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {

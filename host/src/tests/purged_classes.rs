@@ -179,7 +179,10 @@ async fn http_request_for_a_purged_class_does_not_reach_the_next_class() {
         class_id: old.id,
         ..HandleHttp::default()
     };
-    let streams = ResponseStreams::new(NodeId(1));
+    let streams = ResponseStreams::new(
+        NodeId(1),
+        crate::executor::unbound_calls::UnboundCalls::default(),
+    );
     let handled = handle_http(&host.turns, &streams, request, soon()).await;
     let problem = handled.err().unwrap();
     assert!(problem.detail.contains("was purged"), "{problem}");

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    AwakeGuard, Connection, DueField, FieldRange, Head, OutgoingMessage, Reader, Rejection,
-    TimerTotals,
+    AwaitedCall, AwakeGuard, Connection, DueField, FieldRange, Handover, Head, OutgoingMessage,
+    Reader, Rejection, TimerTotals,
 };
 use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
@@ -15,6 +15,7 @@ use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{ConnectionId, Field, Tag};
+use tokio::time::Instant;
 
 use super::object_location::ObjectLocation;
 use crate::changes::write_buffer::Lookup;
@@ -48,6 +49,8 @@ pub(crate) struct TurnSnapshot {
     /// The field with the state version, once [`Self::is_outdated`] has read it. The runtime asks
     /// for it again, and in a large object each read goes to the database.
     state_version: OnceLock<Option<Bytes>>,
+    /// See [`Self::admit`].
+    admission: Option<Result<AwaitedCall, Handover>>,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
 }
@@ -104,7 +107,21 @@ impl TurnSnapshot {
             is_trial: false,
             reserve_ms: 0,
             state_version: OnceLock::new(),
+            admission: None,
         }))
+    }
+
+    /// Makes the planned handovers of the partition wait until this snapshot is dropped, or until
+    /// `deadline`. Returns the handover that has already begun, if it will not wait.
+    pub(crate) fn admit(&mut self, deadline: Instant, is_nested: bool) -> Option<Handover> {
+        self.admission = Some(self.location.partition.register_call(deadline, is_nested));
+        self.handover()
+    }
+
+    /// The handover that does not wait for this attempt. The attempt must then have no effect
+    /// outside its object, because the next leader would repeat the effect.
+    pub(crate) fn handover(&self) -> Option<Handover> {
+        self.admission.as_ref()?.as_ref().err().cloned()
     }
 
     /// Counts the attempt as load of its partition. To be called once it has succeeded, with its

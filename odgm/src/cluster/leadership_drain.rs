@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::raft::{CAUGHT_UP_ENTRIES, Group, Members};
+use crate::raft::{CAUGHT_UP_ENTRIES, ClosedGroup, Group, Members};
 
-/// Time for the transfer of a group, after its tasks. If this host still leads it then, it will
+/// Time for the transfer of a group, after its calls. If this host still leads it then, it will
 /// elect a new leader.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Time for one replica to take over, before another one is asked.
@@ -26,7 +26,9 @@ const TRANSFER_MAX: Duration = Duration::from_millis(1_500);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Transfers at the same time.
 const CONCURRENT_MAX: usize = 32;
-/// How often a group that waits for its tasks checks that it still serves calls.
+/// How long an unhealthy host keeps a group for its tasks.
+const UNHEALTHY_WAIT_MAX: Duration = Duration::from_secs(20);
+/// How often a group that waits for its calls checks that it can still serve them.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A group that this host may lead.
@@ -70,19 +72,18 @@ async fn transfer(
     if group.members().voters.iter().all(|voter| *voter == me.0) {
         return true;
     }
-    if group.severity() == Severity::Stopping {
+    let _closed = if group.severity() == Severity::Stopping {
         group.disable_elections();
-    }
-    let _no_new_tasks = group.running_tasks.pause();
-    tokio::select! {
-        biased;
-        () = group.running_tasks.finish() => {}
-        // Tasks are not worth an outage, and may be unable to commit their replies, for example
-        // because the whole cluster stops.
-        () = wait_until_calls_fail(group) => {}
-        // A short alarm is no reason to interrupt tasks.
-        () = wait_until_healthy(group) => return false,
-    }
+        finish_calls(group).await
+    } else {
+        let tasks = timeout(UNHEALTHY_WAIT_MAX, group.running_tasks.finish_tasks());
+        tokio::select! {
+            biased;
+            _ = while_calls_succeed(group, tasks) => None,
+            // A short alarm is no reason to interrupt tasks.
+            () = wait_until_healthy(group) => return false,
+        }
+    };
     let deadline = Instant::now() + DRAIN_MAX;
     let _slot = slots.acquire().await;
     // Pending commits complete first, so that their callers get a reply. Later ones wait, and go to
@@ -134,12 +135,34 @@ async fn wait_until_healthy(group: &Group) {
     }
 }
 
-async fn wait_until_calls_fail(group: &Group) {
-    while !group.has_lost_quorum()
-        && group.poison().damage().is_none()
-        && !matches!(group.severity(), Severity::ReadOnly | Severity::Unavailable)
-    {
-        sleep(QUORUM_INTERVAL).await;
+/// Lets the running calls of a group finish before a planned handover. Returns `None` if this host
+/// can no longer serve them.
+pub(super) async fn finish_calls(group: &Group) -> Option<ClosedGroup> {
+    while_calls_succeed(group, group.running_tasks.finish()).await
+}
+
+/// Ends the calls of the groups that no other host has taken over, before this host stops.
+pub(crate) async fn stop_calls(led: Vec<LedGroup>) {
+    let groups = led.iter().map(|led| &led.group);
+    join_all(groups.map(|group| while_calls_succeed(group, group.running_tasks.stop()))).await;
+}
+
+/// Awaits `wait` as long as this host can serve the calls of a group. Calls that cannot commit, for
+/// example because the whole cluster stops, are not worth an outage.
+async fn while_calls_succeed<T>(group: &Group, wait: impl Future<Output = T>) -> Option<T> {
+    let calls_fail = async {
+        while group.is_leader()
+            && !group.has_lost_quorum()
+            && group.poison().damage().is_none()
+            && !matches!(group.severity(), Severity::ReadOnly | Severity::Unavailable)
+        {
+            sleep(QUORUM_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        output = wait => Some(output),
+        () = calls_fail => None,
     }
 }
 

@@ -3,8 +3,8 @@
 //! The leader of a group proposes both. A split takes these steps, and each can be repeated by the
 //! next leader:
 //! 1. The catalog chooses the partitions that move, and the number of their new group.
-//! 2. The leader stops serving them, and proposes an entry after which they use the new group
-//!    (`raft/apply/shared_log.rs`).
+//! 2. The leader lets the running calls finish, stops serving the partitions, and proposes an entry
+//!    after which they use the new group (`raft/apply/shared_log.rs`).
 //! 3. Each host that applies the entry starts its replica of the new group
 //!    (`partition/local_partitions.rs`).
 //! 4. The leader of the new group reports to the catalog (`controller/reconciler.rs`), which ends
@@ -16,15 +16,18 @@
 //! as one replica has applied the entry, and this host may apply it later. Calls that arrive
 //! meanwhile are repeated until there is a new leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use oprc_types::id::{GroupId, PartitionId};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::leadership_drain::finish_calls;
 use crate::catalog::SharedCatalog;
 use crate::partition::group_command::run_command;
 use crate::partition::handle::Partition;
@@ -46,29 +49,30 @@ pub(crate) async fn manage_groups(
     stop: CancellationToken,
 ) {
     let mut views = catalog.watch();
+    // A split waits for calls, which must not delay the steps of other groups.
+    let mut splits: BTreeMap<GroupId, JoinHandle<Option<()>>> = BTreeMap::new();
     loop {
         let view = views.borrow_and_update().clone();
+        splits.retain(|_, split| !split.is_finished());
         for group in partitions.groups() {
             // Followers too: any of them can be the leader when a host gets a new replica.
             group.purge_start_after_split().await;
+            let id = group.id();
             if group.watch_leader().status().leading_term.is_some()
-                && let Some(new_group) = manage_group(&partitions, &group, &view).await
+                && !splits.contains_key(&id)
+                && let Some(operation) = manage_group(&group, &view).await
             {
-                let lead = lead_new_group(partitions.clone(), new_group);
-                tasks.spawn(stop.clone().run_until_cancelled_owned(lead));
+                let split = split_and_lead(partitions.clone(), group, operation);
+                let split = stop.clone().run_until_cancelled_owned(split);
+                splits.insert(id, tasks.spawn(split));
             }
         }
         let _ = timeout(INTERVAL, views.changed()).await;
     }
 }
 
-/// Takes the next step of a group that this host leads. Returns the new group if the step was a
-/// split.
-async fn manage_group(
-    partitions: &LocalPartitions,
-    group: &Arc<Group>,
-    view: &CatalogView,
-) -> Option<GroupId> {
+/// Gives a new group that this host leads its partitions. Returns the split that is due, if any.
+async fn manage_group(group: &Arc<Group>, view: &CatalogView) -> Option<SplitGroup> {
     let users: Vec<&PartitionInfo> = view
         .partitions()
         .filter(|info| info.group == group.id())
@@ -89,15 +93,23 @@ async fn manage_group(
         new_group,
         partitions: group.partitions().keys().copied().filter(moves).collect(),
     };
-    if operation.partitions.is_empty() || !split(partitions, group, operation).await {
-        return None;
+    (!operation.partitions.is_empty()).then_some(operation)
+}
+
+async fn split_and_lead(
+    partitions: Arc<LocalPartitions>,
+    group: Arc<Group>,
+    operation: SplitGroup,
+) {
+    let new_group = operation.new_group;
+    if split(&partitions, &group, operation).await {
+        tracing::info!(
+            group = group.id().0,
+            new_group = new_group.0,
+            "split a group"
+        );
+        lead_new_group(partitions, new_group).await;
     }
-    tracing::info!(
-        group = group.id().0,
-        new_group = new_group.0,
-        "split a group"
-    );
-    Some(new_group)
 }
 
 async fn add_partitions(group: &Arc<Group>, users: &[&PartitionInfo]) {
@@ -123,6 +135,9 @@ async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitGro
     if moved.len() < split.partitions.len() {
         return false; // This host has just begun to lead them.
     }
+    let Some(_closed) = finish_calls(group).await else {
+        return false;
+    };
     for partition in &moved {
         partition.set_leaving(true);
     }

@@ -9,7 +9,6 @@ use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::{CloseConnection, Emitted, JobKind, TaskRun};
 use tokio::time::timeout;
-use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::commit_work::command_bytes;
 use super::group_command::COMMAND_MAX;
@@ -488,12 +487,6 @@ impl Partition {
             ..Commit::default()
         };
         self.commit_messages(record).await.map(drop)
-    }
-
-    /// Waits until a task may start, which it may not while this host hands the partition over. A
-    /// later handover waits for the token to be dropped, for a limited time.
-    pub async fn admit_task(&self) -> TaskTrackerToken {
-        self.log.group.running_tasks.admit().await
     }
 
     /// Appends the output of a task to the events of its object. `ready` is the key of its message,

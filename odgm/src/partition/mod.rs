@@ -8,6 +8,7 @@
 
 mod accept_delivery;
 pub(crate) mod admission;
+mod awaited_calls;
 mod batch_proposer;
 mod bytes_in_flight;
 mod commit_growth;

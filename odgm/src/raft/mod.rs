@@ -26,8 +26,8 @@ pub(crate) use self::apply::{
 #[cfg(test)]
 pub(crate) use self::apply::{begin_quarantine, pending};
 pub(crate) use self::group::{CAUGHT_UP_ENTRIES, Group, GroupContext, Members};
-pub use self::leadership::AwakeGuard;
-pub(crate) use self::leadership::{LeaderStatus, LeaderWatch};
+pub use self::leadership::{AwaitedCall, AwakeGuard, Handover};
+pub(crate) use self::leadership::{ClosedGroup, LeaderStatus, LeaderWatch};
 pub(crate) use self::network::{RaftRpc, RpcReceiver};
 pub use self::offline::{ReplayedLogs, RestoredGroup};
 pub(crate) use self::offline::{

@@ -58,10 +58,25 @@ impl ClusterClient {
     /// # Errors
     /// The problem that the host answered with; `not-found` if no host knows the class;
     /// `unavailable` or `no-quorum` with execution `not-run` if no host could serve it; `deadline`.
-    pub async fn call(
+    pub fn call(
         &self,
         target: Target<'_>,
         deadline: Instant,
+        request: impl Fn(&CatalogView) -> ClusterRequest,
+    ) -> impl Future<Output = Result<Answer, Problem>> {
+        self.call_with_extension(target, deadline, Duration::ZERO, request)
+    }
+
+    /// As [`Self::call`]. The time for which a leader [holds the operation back](Problem::handover)
+    /// postpones the deadline, by up to `extension`.
+    ///
+    /// # Errors
+    /// Those of [`Self::call`].
+    pub async fn call_with_extension(
+        &self,
+        target: Target<'_>,
+        deadline: Instant,
+        extension: Duration,
         request: impl Fn(&CatalogView) -> ClusterRequest,
     ) -> Result<Answer, Problem> {
         let offset = if target.has_many_hosts() {
@@ -70,10 +85,13 @@ impl ClusterClient {
             0
         };
         let mut attempts = Attempts::with_offset(&self.mesh, offset);
-        let mut retries = RetryState::new(deadline).single_host(matches!(target, Target::Node(_)));
+        let mut retries = RetryState::new(deadline)
+            .single_host(matches!(target, Target::Node(_)))
+            .extension(extension);
         let mut refreshed = false;
         let mut redirect = None;
         loop {
+            let deadline = retries.deadline();
             // The idempotency must be that of the catalog before the attempt. A later one may
             // describe another method.
             let catalog = self.directory().catalog();
@@ -116,7 +134,11 @@ impl ClusterClient {
                     match result {
                         Ok(Ok(answer)) => return Ok(answer),
                         Ok(Err(problem)) | Err(problem) => {
-                            retries.record_duration(node, sent.elapsed());
+                            if problem.is_handover() {
+                                retries.record_handover(&problem, sent.elapsed());
+                            } else {
+                                retries.record_duration(node, sent.elapsed());
+                            }
                             AttemptError::Failed(node, problem)
                         }
                     }

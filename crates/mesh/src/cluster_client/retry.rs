@@ -6,6 +6,9 @@
 //! `unknown`. If no host can serve the operation for 5 s, the partition has most likely lost its
 //! majority, and the call fails before its deadline. These 5 s begin again if a host has worked on
 //! the operation in between.
+//!
+//! A leader that hands its partition over can hold a call back for longer. That is no search for a
+//! host, and it need not count against the deadline: see [`RetryState::extension`].
 
 use std::time::Duration;
 
@@ -65,6 +68,8 @@ pub(super) enum RetryDecision {
 #[derive(Debug)]
 pub(super) struct RetryState {
     deadline: Instant,
+    /// How much a handover may still postpone the deadline.
+    extension: Duration,
     /// No other host can serve the operation: it depends on what this host received before.
     single_host: bool,
     failures: u32,
@@ -82,6 +87,7 @@ impl RetryState {
     pub(super) fn new(deadline: Instant) -> Self {
         Self {
             deadline,
+            extension: Duration::ZERO,
             single_host: false,
             failures: 0,
             first_failure: None,
@@ -97,6 +103,32 @@ impl RetryState {
         Self {
             single_host,
             ..self
+        }
+    }
+
+    /// Lets the time that the call loses to handovers postpone its deadline, by up to `extension`.
+    #[must_use]
+    pub(super) fn extension(self, extension: Duration) -> Self {
+        Self { extension, ..self }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Records that a leader has held an attempt back after `duration`; call it before
+    /// [`Self::record_failure`].
+    ///
+    /// The deadline stays if an earlier attempt may have run, because the host keeps the outcome of
+    /// that attempt only for the original deadline.
+    pub(super) fn record_handover(&mut self, problem: &Problem, duration: Duration) {
+        self.failures = 0;
+        self.first_failure = None;
+        if !self.may_have_run {
+            let lost = duration + Duration::from_millis(problem.retry_after_ms);
+            let granted = lost.min(self.extension);
+            self.extension = self.extension.saturating_sub(granted);
+            self.deadline += granted;
         }
     }
 

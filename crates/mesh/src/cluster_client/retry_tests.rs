@@ -331,3 +331,37 @@ fn host_that_fails_slowly_does_not_prolong_the_search_twice() {
     });
     assert_eq!(is_retried, [true, true, false]);
 }
+
+/// Lets a leader hold a call back for `seconds`. Returns the time that the call has left, or `None`
+/// if it has failed.
+async fn held_back(mut retries: RetryState, seconds: u64) -> Option<Duration> {
+    for _ in 0..seconds {
+        let problem = Problem::handover(Duration::from_secs(1));
+        retries.record_handover(&problem, Duration::ZERO);
+        let error = AttemptError::Failed(NodeId(1), problem);
+        match retries.record_failure(error, Idempotency::Idempotent) {
+            RetryDecision::Retry { pause, .. } => tokio::time::advance(pause).await,
+            RetryDecision::Fail(_) => return None,
+        }
+    }
+    Some(retries.deadline() - Instant::now())
+}
+
+#[tokio::test(start_paused = true)]
+async fn handover_postpones_only_an_extensible_deadline_of_a_call_that_has_not_run() {
+    let seconds = Duration::from_secs;
+    let fixed = || RetryState::new(Instant::now() + seconds(10));
+    let extensible = || fixed().extension(seconds(30));
+    assert_eq!(held_back(fixed(), 8).await, Some(seconds(2)));
+    assert_eq!(held_back(fixed(), 20).await, None);
+    assert_eq!(held_back(extensible(), 20).await, Some(seconds(10)));
+    assert_eq!(held_back(extensible(), 50).await, None);
+
+    let mut uncertain = extensible();
+    let lost = Problem::new(Code::Unavailable, "lost").with_execution(Execution::Unknown);
+    uncertain.record_failure(
+        AttemptError::Failed(NodeId(1), lost),
+        Idempotency::Idempotent,
+    );
+    assert_eq!(held_back(uncertain, 20).await, None);
+}

@@ -40,6 +40,8 @@ pub(crate) struct MeshNode {
     /// `None` for a process without a network connection.
     pub(crate) session: Option<Connection>,
     pub(crate) tasks: TaskTracker,
+    /// Counts the requests of other processes that run a call.
+    pub(crate) calls: TaskTracker,
     /// Cancelled when the process leaves the mesh.
     pub(crate) shutdown: CancellationToken,
     pub(crate) pending_calls: PendingCalls,
@@ -79,6 +81,7 @@ impl MeshNode {
             directory: Directory::default(),
             session,
             tasks: TaskTracker::new(),
+            calls: TaskTracker::new(),
             shutdown: CancellationToken::new(),
             pending_calls: PendingCalls::default(),
             lost_replies: LostReplies::default(),

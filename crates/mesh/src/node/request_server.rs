@@ -16,6 +16,7 @@ use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::node::mesh_node::{MeshNode, deadline_passed};
 use crate::node::reply_route::ReplyRoute;
@@ -204,7 +205,9 @@ impl RequestServer {
             return None;
         };
 
+        let call = request.op.as_ref().and_then(Op::call);
         Some(Admitted {
+            _call: call.map(|_| node.calls.token()),
             node: node.clone(),
             handler: self.handler.clone(),
             request,
@@ -224,6 +227,8 @@ impl RequestServer {
 
 /// A request that counts as running.
 struct Admitted {
+    /// See [`MeshNode::calls`].
+    _call: Option<TaskTrackerToken>,
     node: Arc<MeshNode>,
     handler: Arc<dyn OperationHandler>,
     /// Boxed, so that the future of its task is small.

@@ -21,7 +21,7 @@ use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::records::{CatalogCommand, MembersReport};
 use crate::catalog_client::Catalog;
-use crate::cluster::leadership_drain::wait_until_not_leading;
+use crate::cluster::leadership_drain::{finish_calls, wait_until_not_leading};
 use crate::cluster::placement::catalog_members;
 use crate::raft::{Group, RaftRpc};
 
@@ -371,15 +371,13 @@ fn is_reached(desired: &DesiredState, observed: &ObservedState) -> bool {
         && members.learners.is_subset(&desired.learners)
 }
 
-/// Lets the tasks of a group finish, transfers its leadership, and waits until this host no longer
+/// Lets the calls of a group finish, transfers its leadership, and waits until this host no longer
 /// leads it.
 async fn transfer_leadership(group: &Group, to: u64) -> StepResult {
-    let _pause = group.running_tasks.pause();
-    if group.running_tasks.count() > 0 {
-        group.running_tasks.finish().await;
-        if !group.responsive_progress().contains_key(&to) {
-            return Err(format!("host {} no longer replies", NodeId(to)).into());
-        }
+    let waits = !group.running_tasks.is_empty();
+    let _closed = finish_calls(group).await;
+    if waits && !group.responsive_progress().contains_key(&to) {
+        return Err(format!("host {} no longer replies", NodeId(to)).into());
     }
     group.transfer_leadership(to).await?;
     let ended = timeout(TRANSFER, wait_until_not_leading(group)).await;

@@ -24,7 +24,7 @@ use crate::raft::apply::{EntryApplier, GroupKind, ReplicaVerifier, StatesByParti
 use crate::raft::config::{config, lease, quorum_timeout};
 use crate::raft::leadership::{
     AwakeGuard, Campaign, ConfirmationRounds, Elections, Hibernation, LeaderWatch, QuorumContact,
-    RunningTasks, Staleness, VoterRole, is_sole_voter, leader_lease, role_changes,
+    RunningCalls, Staleness, VoterRole, is_sole_voter, leader_lease, role_changes,
 };
 use crate::raft::log::{GroupLog, LogStore, split_log_start};
 use crate::raft::network::{Network, RaftRpc, RequestHandler};
@@ -65,7 +65,7 @@ pub(crate) struct Group {
     verifier: Arc<ReplicaVerifier>,
     conflicts: Arc<ConflictTable>,
     partitions: watch::Receiver<StatesByPartition>,
-    pub(crate) running_tasks: RunningTasks,
+    pub(crate) running_tasks: RunningCalls,
     _tasks: DropGuard,
 }
 
@@ -206,7 +206,7 @@ impl Group {
             verifier,
             conflicts,
             partitions,
-            running_tasks: RunningTasks::new(),
+            running_tasks: RunningCalls::default(),
             _tasks: tasks.drop_guard(),
         })
     }

@@ -8,7 +8,7 @@ mod hibernation;
 pub(crate) mod leader_lease;
 mod leader_watch;
 mod quorum_contact;
-mod running_tasks;
+mod running_calls;
 
 pub(crate) use self::bounded_staleness::Staleness;
 pub(crate) use self::confirmation_rounds::ConfirmationRounds;
@@ -17,4 +17,5 @@ pub use self::hibernation::AwakeGuard;
 pub(crate) use self::hibernation::Hibernation;
 pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch, role_changes};
 pub(crate) use self::quorum_contact::{QuorumContact, VoterRole};
-pub(crate) use self::running_tasks::RunningTasks;
+pub use self::running_calls::{AwaitedCall, Handover};
+pub(crate) use self::running_calls::{ClosedGroup, RunningCalls};

@@ -45,6 +45,7 @@ mod no_quorum;
 mod outdated_gateway;
 mod output_gate;
 mod placement;
+mod planned_stop;
 mod python_workers;
 mod quorum_loss_recovery;
 mod redundancy;

@@ -5,18 +5,20 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use oprc_tests::{
-    BackgroundLoad, Class, Cli, Cluster, Ledger, LoadStopped, Party, Plan, Reply, eventually,
+    BackgroundLoad, Call, Class, Cli, Cluster, Ledger, LoadStopped, Party, Plan, Reply, eventually,
     guests, run, within,
 };
 use oprc_types::version::{ClusterVersion, NEWEST_VARIABLE};
 use serde_json::json;
 
 use crate::maintenance::{stored_version, wait_until_upgradable};
+use crate::planned_stop::Payments;
 
 const CLIENTS: usize = 4;
 /// What takes longer on a busy machine is no failure.
 const DEADLINE_MS: u64 = 60_000;
 const PATIENCE: Duration = Duration::from_mins(2);
+const LONG_CALL: Duration = Duration::from_secs(20);
 /// How long a gateway searches for a leader before it fails a call.
 const LEADER_SEARCH: Duration = Duration::from_secs(5);
 
@@ -90,6 +92,71 @@ fn upgrade_goes_back_and_forth_without_a_failed_call() {
         counters.check_failures(&ledger);
         assert_old_gateway_is_refused(&cluster).await;
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn upgrade_cuts_no_long_call_and_repeats_no_post() {
+    run(async {
+        let old: &str = OLD.to_string().leak();
+        let old_host = |plan: Plan, host| plan.host_env(host, NEWEST_VARIABLE, old);
+        let cluster = (0..3).fold(Plan::of(3), old_host).start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let long = Payments::deploy(&cluster, 30_000).await;
+        let short = Payments::deploy(&cluster, 5_000).await;
+        let limits = "[class.limits]\nwall_ms = 30000";
+        let sleepers = Class::deploy(&cluster, "Sleeper", guests::prober(), limits).await;
+        sleepers.known().await;
+
+        // The long calls begin at different times, so that some are running at each moment. All
+        // calls have their default deadlines.
+        let mut load = BackgroundLoad::default();
+        for client in 0..CLIENTS {
+            let delay = LONG_CALL * client as u32 / CLIENTS as u32;
+            let (name, long_ms) = (format!("client-{client}"), LONG_CALL.as_millis());
+            let [method, function] = ["m", "f"].map(|it| format!("/after-ms/{long_ms}/{name}{it}"));
+            let quick = format!("/after-ms/300/{name}");
+            load.spawn(|over| pay_until(over, delay, long.clone(), Payments::method, method));
+            load.spawn(|over| pay_until(over, delay, long.clone(), Payments::function, function));
+            load.spawn(|over| pay_until(over, delay, short.clone(), Payments::method, quick));
+            let sleeper = sleepers.object(name);
+            load.spawn(|over| async move {
+                over.sleep(delay).await;
+                while !over.is_over() {
+                    let nap = json!({ "ms": long_ms });
+                    sleeper.invoke("nap", nap).await.expect(204);
+                }
+            });
+        }
+        eventually("each client has begun", || async {
+            (long.origin.received("/").len() >= 2 * CLIENTS).then_some(())
+        })
+        .await;
+
+        for host in 0..3 {
+            wait_until_upgradable(&cluster, &[]).await;
+            cluster.signal(Party::Host(host), "TERM");
+            assert!(cluster.ended(Party::Host(host)).await.success());
+            start(&cluster, host, NEW).await;
+        }
+        load.stop().await;
+        finalize(&cluster).await.ok();
+    });
+}
+
+/// Makes one `call` after another, and checks that each posts once to its own path below `prefix`.
+async fn pay_until(
+    over: LoadStopped,
+    delay: Duration,
+    payments: Payments,
+    call: fn(&Payments, &str) -> Call,
+    prefix: String,
+) {
+    over.sleep(delay).await;
+    for number in (0..u32::MAX).take_while(|_| !over.is_over()) {
+        let path = format!("{prefix}/{number}");
+        payments.assert_posted_once(call(&payments, &path).send().await, &path);
+    }
 }
 
 /// Uses the feature of the new version in each way: in an index, a component and a query.

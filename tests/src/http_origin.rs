@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
@@ -15,6 +16,7 @@ use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// A received request.
@@ -34,6 +36,8 @@ pub struct ReceivedRequest {
 pub struct HttpOrigin {
     address: SocketAddr,
     received: Arc<Mutex<Vec<ReceivedRequest>>>,
+    /// See [`Self::release`].
+    released: watch::Sender<Vec<String>>,
     task: JoinHandle<()>,
 }
 
@@ -49,10 +53,12 @@ impl HttpOrigin {
         let address = listener.local_addr().expect("it listens");
         let received: Arc<Mutex<Vec<ReceivedRequest>>> = Arc::default();
         let kept = received.clone();
+        let (released, open_paths) = watch::channel(Vec::new());
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let kept = kept.clone();
-                let service = service_fn(move |request| answer(kept.clone(), request));
+                let (kept, open_paths) = (kept.clone(), open_paths.clone());
+                let service =
+                    service_fn(move |request| answer(kept.clone(), open_paths.clone(), request));
                 let serving = hyper::server::conn::http1::Builder::new();
                 tokio::spawn(serving.serve_connection(TokioIo::new(stream), service));
             }
@@ -60,6 +66,7 @@ impl HttpOrigin {
         Self {
             address,
             received,
+            released,
             task,
         }
     }
@@ -72,6 +79,11 @@ impl HttpOrigin {
     /// The URL of the origin, with its IP address.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
+    }
+
+    /// Answers the requests for `path`, which begins with `/until-released/`.
+    pub fn release(&self, path: &str) {
+        self.released.send_modify(|all| all.push(path.to_owned()));
     }
 
     /// The received requests whose paths begin with `path`.
@@ -155,6 +167,7 @@ impl Body for Answer {
 
 async fn answer(
     kept: Arc<Mutex<Vec<ReceivedRequest>>>,
+    mut open_paths: watch::Receiver<Vec<String>>,
     request: Request<Incoming>,
 ) -> Result<Response<Answer>, Infallible> {
     let (parts, body) = request.into_parts();
@@ -184,6 +197,11 @@ async fn answer(
     };
     let segments: Vec<&str> = parts.uri.path().split('/').skip(1).collect();
     let number = |text: &str| text.parse::<usize>().unwrap_or_default();
+    match segments.as_slice() {
+        ["after-ms", ms, ..] => tokio::time::sleep(Duration::from_millis(number(ms) as u64)).await,
+        ["until-released", ..] => drop(open_paths.wait_for(|all| all.contains(&path)).await),
+        _ => {}
+    }
     let response = Response::builder();
     let response = match segments.as_slice() {
         ["slow"] => std::future::pending().await,

@@ -1,6 +1,6 @@
 //! On SIGTERM, calls in flight finish, new ones are rejected, and the process exits with 0.
 
-use oprc_tests::{Class, Kind, STOP_PATIENCE, Server, guests, run};
+use oprc_tests::{Class, Events, HttpOrigin, Kind, STOP_PATIENCE, Server, eventually, guests, run};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -80,6 +80,40 @@ fn host_drains_behind_its_gateway() {
     });
 }
 
+/// No request waits for an asynchronous call, or for the rest of a streamed response.
+#[test]
+fn single_host_finishes_asynchronous_calls_and_streamed_responses() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let origin = HttpOrigin::new().await;
+        let manifest = format!("[class.allow]\nhttp = {:?}", [origin.url()]);
+        let class = Class::deploy(&server, "Drain", guests::web(), &manifest).await;
+        let url = origin.url() + "/after-ms/2500";
+        let wish = json!({ "wish": { "method": "POST", "url": url, "headers": [], "body": "" } });
+        let object = class.object("o");
+        let call = object.method("fetch-and-count").json(&wish);
+        let accepted = call.header("prefer", "respond-async").send().await;
+        accepted.expect(202);
+        eventually("the POST is in flight", || async {
+            origin.received("/").pop()
+        })
+        .await;
+        let path = format!("/classes/{}/http/ticks/5/200", class.name);
+        let mut ticks = Events::follow(&class.http, &path).await.unwrap();
+
+        let mut host = server.take_host();
+        host.terminate();
+        for _ in 0..5 {
+            assert!(ticks.next().await.is_some(), "{}", host.log());
+        }
+        assert!(host.ended(STOP_PATIENCE).await.success());
+        server.launch().await;
+        assert_eq!(object.fields().await["calls"], 1);
+        assert_eq!(origin.received("/").len(), 1);
+    });
+}
+
 /// During a shutdown under load, each unacknowledged call gets a clear error or no response.
 /// Acknowledged writes are stored.
 #[test]
@@ -108,7 +142,7 @@ fn under_load() {
                 }
             });
         }
-        oprc_tests::eventually("the load is on", || async {
+        eventually("the load is on", || async {
             (class.object("o7").get().await.status == 200).then_some(())
         })
         .await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{
     Cluster, Events, Kind, ModelRequest, ModelServer, Object, Party, Plan, Server, eventually,
-    guests, run, saga,
+    guests, run, saga, within,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval};
@@ -228,9 +228,13 @@ async fn drained_host_waits_up_to_its_limit(cluster: &Cluster, chat: &Object, mo
     let host = cluster.leader_of(&chat.class.name, &chat.id).await;
     let id = cluster.node_id(host).unwrap();
     cluster.cli(&["cluster", "drain", &id]).await.ok();
+    within(Duration::from_mins(3), "the host gives up", || async {
+        let log = cluster.log(Party::Host(host));
+        log.contains(GAVE_UP).then_some(())
+    })
+    .await;
     first.closed().await;
     model.request().await.finish().await;
-    assert!(cluster.log(Party::Host(host)).contains(GAVE_UP));
 }
 
 #[test]

@@ -15,7 +15,8 @@ use std::time::Duration;
 use crate::priority::Priority;
 
 /// Parts of the names of tests that wait for half a minute or more, and compute next to nothing.
-const WAITING: [&str; 4] = [
+const WAITING: [&str; 5] = [
+    "::upgrade_cuts_no_long_call_and_repeats_no_post",
     "::slow_bucket::waits_",
     "mesh/integration ",
     "::schedule_runs_in_time_and_is_listed",

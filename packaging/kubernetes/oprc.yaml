@@ -139,7 +139,7 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch # otherwise the group could read the data directory after a restart
         seccompProfile: { type: RuntimeDefault }
-      terminationGracePeriodSeconds: 45
+      terminationGracePeriodSeconds: 300 # on SIGTERM, a gateway finishes its calls
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -238,7 +238,7 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch # otherwise the group could read the data directory after a restart
         seccompProfile: { type: RuntimeDefault }
-      terminationGracePeriodSeconds: 60 # on SIGTERM, a host transfers its leaderships and finishes its calls
+      terminationGracePeriodSeconds: 300 # on SIGTERM, a host finishes its calls and transfers its leaderships
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

@@ -41,7 +41,7 @@ spec:
       {{- with .Values.gateways.podSpec }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
-      terminationGracePeriodSeconds: 45
+      terminationGracePeriodSeconds: 300 # on SIGTERM, a gateway finishes its calls
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

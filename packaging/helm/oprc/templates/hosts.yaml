@@ -56,7 +56,7 @@ spec:
       {{- with $hosts.podSpec }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
-      terminationGracePeriodSeconds: 60 # on SIGTERM, a host transfers its leaderships and finishes its calls
+      terminationGracePeriodSeconds: 300 # on SIGTERM, a host finishes its calls and transfers its leaderships
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

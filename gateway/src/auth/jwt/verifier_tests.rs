@@ -93,9 +93,9 @@ fn both_spellings_of_google_are_the_same_issuer() {
         claims["iss"] = named.into();
         let token = signer.sign(&claims);
         let verifier = JwtVerifier::named_by(&verifiers, &token).unwrap_or(&verifiers[0]);
-        let verified = verifier.verify(&token);
-        assert_eq!(verifier.is_addressed_here(&token), verified.is_ok());
-        verified.map(|token| token.caller().to_owned())
+        let result = verifier.verify(&token);
+        assert_eq!(verifier.is_addressed_here(&token), result.is_ok());
+        result.map(|token| token.caller().to_owned())
     };
 
     for named in [URL, HOST] {

@@ -75,6 +75,32 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
     files
 }
 
+/// Whether a control group of this process, of version 2, has less than a sixteenth of its memory
+/// limit left. The kernel kills all processes of such a group together if `memory.oom.group` is
+/// set, as Kubernetes does for each container. `false` without a limit, and on other systems.
+pub fn is_group_memory_short() -> bool {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let files = limit_files(&groups);
+    let mut folders = files.iter().filter_map(|file| file.parent());
+    folders.any(|group| {
+        is_memory_short(|name| fs::read_to_string(group.join(name)).ok()) == Some(true)
+    })
+}
+
+/// `read` returns a file of the group. `None` unless the group has version 2 and a memory limit.
+/// The page cache counts as free, because the kernel reclaims it before it kills a process.
+fn is_memory_short(read: impl Fn(&str) -> Option<String>) -> Option<bool> {
+    let limit: u64 = read("memory.max")?.trim().parse().ok()?;
+    let current: u64 = read("memory.current")?.trim().parse().ok()?;
+    let statistics = read("memory.stat")?;
+    let entries = statistics.lines().filter_map(|line| line.split_once(' '));
+    let reclaimable: u64 = entries
+        .filter(|(key, _)| matches!(*key, "active_file" | "inactive_file" | "slab_reclaimable"))
+        .filter_map(|(_, bytes)| bytes.parse::<u64>().ok())
+        .sum();
+    Some(current.saturating_sub(reclaimable) > limit - limit / 16)
+}
+
 /// `MemTotal` of proc(5), in bytes.
 fn physical_bytes() -> Option<usize> {
     let info = fs::read_to_string("/proc/meminfo").ok()?;
@@ -138,6 +164,29 @@ mod tests {
     #[test]
     fn machine_memory_is_read_from_proc() {
         assert!(memory_bytes().is_some_and(|bytes| bytes > 64 << 20));
+    }
+
+    #[test]
+    fn memory_of_a_group_is_short_only_if_the_kernel_cannot_reclaim_enough() {
+        for (limit, statistics, expected) in [
+            ("1600\n", "anon 1590\nactive_file 0\n", Some(true)),
+            (
+                "1600\n",
+                "file 900\nshmem 900\ninactive_file 0\n",
+                Some(true),
+            ),
+            ("1600\n", "inactive_file 50\nactive_file 50\n", Some(false)),
+            ("3200\n", "anon 1590\n", Some(false)),
+            ("max\n", "anon 1590\n", None),
+        ] {
+            let read = |name: &str| match name {
+                "memory.max" => Some(limit.to_owned()),
+                "memory.current" => Some("1590\n".to_owned()),
+                "memory.stat" => Some(statistics.to_owned()),
+                _ => None,
+            };
+            assert_eq!(is_memory_short(read), expected, "{limit}{statistics}");
+        }
     }
 
     #[test]

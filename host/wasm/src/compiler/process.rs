@@ -11,11 +11,12 @@ use std::process::{ExitStatus, Stdio};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use oprc_system::linux::is_group_memory_short;
 use oprc_types::error::{Code, Execution, Problem};
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::compile_component::{COMMAND, CompileRequest, EXIT_DISK, EXIT_INVALID};
 use super::config::CompileLimits;
@@ -26,6 +27,9 @@ use crate::error::{busy, internal, invalid};
 const REFUSAL_TIME: Duration = Duration::from_hours(1);
 /// The same after an interrupted compilation. The machine may have been busy, or short of memory.
 const INTERRUPTION_TIME: Duration = Duration::from_mins(5);
+/// How often the host checks the memory of its container while a compiler runs. A compiler cannot
+/// fill the last sixteenth of that memory in this time, because the memory limits its threads.
+const MEMORY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Bytes of a compiler's standard error that the host's log gets.
 const LOG_BYTES_MAX: u64 = 4 * 1024;
 /// The exit code of a Rust program after a panic.
@@ -69,9 +73,12 @@ impl From<Problem> for CompileError {
 /// Compiles a component in a child process, which writes the code to `output`. Dropping the future
 /// kills the process.
 ///
+/// The process is also killed if the memory of its container gets short. That cannot be left to
+/// the kernel, which kills all processes of a Kubernetes container together, including the host.
+///
 /// # Errors
-/// [`CompileError::Refused`] past a limit or after a crash; `invalid-component`; `internal` if the
-/// program does not start; `unavailable` if the disk fails.
+/// [`CompileError::Refused`] past a limit, after a crash, or if memory is short;
+/// `invalid-component`; `internal` if the program does not start; `unavailable` if the disk fails.
 pub(super) async fn compile(
     program: &Path,
     args: &[OsString],
@@ -79,8 +86,41 @@ pub(super) async fn compile(
     component: Vec<u8>,
     output: File,
 ) -> Result<(), CompileError> {
+    compile_unless(
+        program,
+        args,
+        request,
+        component,
+        output,
+        is_group_memory_short,
+    )
+    .await
+}
+
+/// Like [`compile`], with the check of the memory as a parameter.
+async fn compile_unless(
+    program: &Path,
+    args: &[OsString],
+    request: &CompileRequest,
+    component: Vec<u8>,
+    output: File,
+    is_memory_short: impl Fn() -> bool,
+) -> Result<(), CompileError> {
     let run = async { finish(start(program, args, request, output)?, component).await };
-    match timeout(Duration::from_secs(request.limits.wall_s), run).await {
+    let shortage = async move {
+        while !is_memory_short() {
+            sleep(MEMORY_CHECK_INTERVAL).await;
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        () = shortage => {
+            tracing::warn!("stopped a compiler, because the container has nearly no memory left");
+            return Err(interrupted());
+        }
+        ended = timeout(Duration::from_secs(request.limits.wall_s), run) => ended,
+    };
+    match ended {
         Ok(Ok((status, _))) if status.success() => Ok(()),
         Ok(Ok((status, log))) => Err(explain(status, log.trim(), request.limits)),
         Ok(Err(error)) => Err(broken(format!("{}: {error}", program.display()))),

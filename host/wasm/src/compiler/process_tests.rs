@@ -8,6 +8,14 @@ use super::*;
 
 /// Runs a shell script as the compiler. The component is on its standard input.
 async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError> {
+    run_script(script, wall_s, || false).await
+}
+
+async fn run_script(
+    script: &str,
+    wall_s: u64,
+    is_memory_short: impl Fn() -> bool,
+) -> Result<Vec<u8>, CompileError> {
     let request = CompileRequest {
         digest: "ab".into(),
         component_bytes: 5,
@@ -21,23 +29,25 @@ async fn compile_with(script: &str, wall_s: u64) -> Result<Vec<u8>, CompileError
         },
     };
     let args = ["-c", script].map(OsString::from);
-    compile_in("/bin/sh", &args, &request).await
+    compile_in("/bin/sh", &args, &request, is_memory_short).await
 }
 
 async fn compile_in(
     program: &str,
     args: &[OsString],
     request: &CompileRequest,
+    is_memory_short: impl Fn() -> bool,
 ) -> Result<Vec<u8>, CompileError> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.code");
     let output = File::create(&path).unwrap();
-    compile(
+    compile_unless(
         Path::new(program),
         args,
         request,
         b"wasm\n".to_vec(),
         output,
+        is_memory_short,
     )
     .await?;
     Ok(std::fs::read(path).unwrap())
@@ -136,7 +146,7 @@ async fn compiler_that_cannot_begin_is_an_internal_error() {
             memory_mib: 1,
         },
     };
-    let absent = compile_in("/no/such/program", &[], &request).await;
+    let absent = compile_in("/no/such/program", &[], &request, || false).await;
     let Err(CompileError::Failed(problem)) = absent else {
         panic!("{absent:?}")
     };
@@ -153,24 +163,39 @@ async fn compiler_that_waits_is_killed_past_its_wall_time() {
 }
 
 #[tokio::test]
+async fn compiler_is_killed_when_the_memory_of_the_container_gets_short() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("pid");
+    let ended = run_script(&sleeper(&file), 1_000, || file.exists()).await;
+    assert_eq!(ended, Err(interrupted()));
+    wait_for_end(&file).await;
+}
+
+#[tokio::test]
 async fn dropped_compilation_kills_its_process() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("pid");
-    let script = format!(
-        "echo $$ > {0}.new; mv {0}.new {0}; exec sleep 1000",
-        file.display()
-    );
+    let script = sleeper(&file);
     let compilation = tokio::spawn(async move { compile_with(&script, 1_000).await });
     while !file.exists() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let pid = std::fs::read_to_string(&file)
-        .unwrap()
-        .trim()
-        .parse()
-        .unwrap();
-    let pid = rustix::process::Pid::from_raw(pid).unwrap();
     compilation.abort();
+    wait_for_end(&file).await;
+}
+
+/// A script that writes its process id to `file`, and then sleeps.
+fn sleeper(file: &Path) -> String {
+    format!(
+        "echo $$ > {0}.new; mv {0}.new {0}; exec sleep 1000",
+        file.display()
+    )
+}
+
+/// Waits until the process whose id is in `file` has ended.
+async fn wait_for_end(file: &Path) {
+    let pid = std::fs::read_to_string(file).unwrap();
+    let pid = rustix::process::Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
     // the runtime reaps the child after its end
     while rustix::process::test_kill_process(pid).is_ok() {
         tokio::time::sleep(Duration::from_millis(5)).await;

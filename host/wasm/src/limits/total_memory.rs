@@ -1,6 +1,7 @@
 //! Divides the memory of a host: a third for calls, a third for tasks and compilers, and a third
 //! for the databases and all queues. Tasks and compilers can each use all of their third. If the
-//! memory then runs out, the kernel ends the compiler first.
+//! memory then runs out, the compiler ends first: the host kills it shortly before the limit of its
+//! control group, and without such a limit the kernel does.
 //!
 //! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit
 //! beside these parts.
@@ -41,8 +42,8 @@ impl TotalMemory {
     }
 
     /// The MiB for all compilations together. A small host gives them up to half of its memory, so
-    /// that it can compile a Python component. If the memory then runs out, the kernel ends the
-    /// compiler first, and the deployment fails with `overloaded`.
+    /// that it can compile a Python component. If the memory then runs out, the compiler ends
+    /// first, and the deployment fails with `overloaded`.
     pub(crate) fn compiler_mib(self) -> u64 {
         (COMPILER_BYTES_MIN.clamp(self.0 / 3, self.0 / 2) / MIB) as u64
     }

@@ -424,7 +424,7 @@ pub const WORKFLOW_BYTES_MAX: u64 = 8 * MIB_U64;
 /// The attempts of a step or turn of a workflow before it pauses, unless the step or its class sets
 /// them. With their back-off they take seven and a half hours.
 pub const WORKFLOW_ATTEMPTS_DEFAULT: u32 = 100;
-/// A turn of a workflow has this multiple of `cpu_ms`, because it replays all earlier ones.
+/// A turn of a workflow has this multiple of `cpu_ms`. Its replay has limits of its own.
 pub const WORKFLOW_CPU_FACTOR: u32 = 20;
 /// What it has beyond `memory_mib`, for the results of its steps.
 pub const WORKFLOW_EXTRA_MEMORY_MIB: u64 = 128;

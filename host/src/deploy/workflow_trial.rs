@@ -28,6 +28,8 @@ const ACCEPTED_SILENCE: Duration = Duration::from_secs(10);
 /// of steps with a user's words can give each workflow a path of its own.
 const REPLAYS_MAX: u64 = 5_000;
 const WORKFLOWS_MAX: u64 = 200_000;
+/// It also ends after this time, because the replay of a long workflow can take many seconds.
+const TIME_MAX: Duration = Duration::from_mins(5);
 /// The different failures of a method that a refusal lists.
 const LISTED_MAX: usize = 5;
 
@@ -80,12 +82,20 @@ pub(super) async fn try_workflows(
         let class = &next.class.name;
         let mut paths = BTreeMap::new();
         let gap = match try_class(host, &next.class, &mut paths, accepts, deadline).await {
-            Ok(true) => None,
+            Ok(true) if paths.values().all(is_tried) => None,
+            Ok(true) => Some("the replays of the others take too long".to_owned()),
             Ok(false) => Some("there are too many".to_owned()),
             Err(problem) if accepts => Some(problem.detail),
             Err(problem) => return Err(problem.hint(format!("try again later; {}", advice(None)))),
         };
-        let tried: u64 = paths.values().map(|path| path.workflows).sum();
+        let count = |path: &PathTrial| {
+            if is_tried(path) {
+                path.workflows
+            } else {
+                path.replayed
+            }
+        };
+        let tried: u64 = paths.values().map(count).sum();
         let describe_gap =
             |reason| format!("only {tried} waiting workflows of {class} were tried: {reason}");
         trials.push(ClassTrial {
@@ -94,6 +104,11 @@ pub(super) async fn try_workflows(
         });
     }
     Ok(trials)
+}
+
+/// Whether all workflows of a path, or a whole sample, were replayed to their ends.
+fn is_tried(path: &PathTrial) -> bool {
+    path.replayed >= path.workflows.min(PathTrial::SAMPLE)
 }
 
 /// Turns the result of [`try_workflows`] into a refusal, or into the warnings of each class. Pauses
@@ -138,13 +153,17 @@ async fn try_class(
     drop(view);
 
     let (mut workflows, mut replays) = (0, 0);
+    let end = Instant::now() + TIME_MAX;
     for partition in partitions {
         let mut next = Some(Bytes::new());
         while let Some(after) = next {
-            if workflows >= WORKFLOWS_MAX || replays >= REPLAYS_MAX {
+            if workflows >= WORKFLOWS_MAX || replays >= REPLAYS_MAX || Instant::now() >= end {
                 return Ok(false);
             }
-            let sampled = paths.iter().filter(|it| it.1.replayed >= PathTrial::SAMPLE);
+            // If the first replay of a path has taken too long, so would probably the others.
+            let sampled = paths
+                .iter()
+                .filter(|(_, it)| it.replayed >= PathTrial::SAMPLE || it.replayed == 0);
             let request = TryWorkflows {
                 class: class.clone(),
                 partition,

@@ -18,6 +18,7 @@ use crate::mailbox::MailboxTicket;
 use crate::turn::idempotency::TurnOutcome;
 use crate::turn::output_gate::is_current;
 use crate::turn::request::{TurnBody, TurnRequest};
+use crate::turn::retry_policy::attempt_deadline;
 
 impl TurnExecutor {
     /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this
@@ -139,19 +140,25 @@ impl TurnExecutor {
         } else {
             check_not_reserved(&turns, request.age)?;
         }
-        let committer = Committer {
-            client: &self.guests.objects,
-            age: request.age,
-            deadline: request.deadline,
-            session: run.reads_to_validate(),
-            prepared: None,
-        };
 
         let kind = request.source.kind();
         let is_workflow = matches!(
             kind,
             Some(MessageKind::Workflow | MessageKind::ResumedWorkflow)
         );
+        // The replay of a workflow can outlast the deadline of its request.
+        let deadline = if is_workflow {
+            attempt_deadline(&run.snapshot.location.limits)
+        } else {
+            request.deadline
+        };
+        let committer = Committer {
+            client: &self.guests.objects,
+            age: request.age,
+            deadline,
+            session: run.reads_to_validate(),
+            prepared: None,
+        };
         match (committer.clear(&turns).await, &request.body) {
             (Err(problem), TurnBody::Method(call)) if is_refusal(&problem) && !is_workflow => {
                 run.refuse(request, call, problem)?;

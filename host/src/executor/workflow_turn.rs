@@ -65,6 +65,9 @@ pub(super) async fn run_workflow(
     };
 
     let mut context = guest_context(class, call, &replay);
+    if suspended.is_none() {
+        context.deadline += context.workflow_replay_time(replay.steps());
+    }
     let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, false);
     run.external.session = LazySession::of_turn(SessionKind::Turn, request.age, &run.snapshot);
     // Later turns replay the workflow without `authorize`. So that gets an instance of its own, and
@@ -206,6 +209,7 @@ pub(crate) fn turn_context(
         class: class.class.id,
         is_child: parent.is_some(),
         now_ms: snapshot.now_ms(),
+        replay_stop_ms: None,
         entropy: random_seed(),
         attempts: workflow_attempts(&class.class.settings),
         backoff,
@@ -214,6 +218,7 @@ pub(crate) fn turn_context(
 }
 
 /// Runs the next turn of a workflow in a version that is not deployed, and commits nothing.
+/// Returns `false` if [`TurnContext::replay_stop_ms`] has stopped its replay.
 ///
 /// # Errors
 /// What that turn would fail with.
@@ -223,9 +228,9 @@ pub(crate) async fn try_workflow(
     call: &MethodCall<'_>,
     replay: Replay,
     snapshot: Box<TurnSnapshot>,
-) -> Result<(), Problem> {
+) -> Result<bool, Problem> {
     if replay.is_over() {
-        return Ok(());
+        return Ok(true);
     }
 
     // New local steps expect the state that the upgrade will have made.
@@ -243,8 +248,8 @@ pub(crate) async fn try_workflow(
     run.workflow = Some(Box::new(replay));
     let (result, mut run) = guests.call(class, context.into(), run).await;
     match &mut run.workflow {
-        Some(replay) => replay.finish(result).map(drop),
-        None => result.map(drop),
+        Some(replay) => replay.finish(result).map(|_| !replay.is_cut()),
+        None => result.map(|_| true),
     }
 }
 

@@ -26,6 +26,9 @@ use crate::workflows::replay::Replay;
 /// A request takes no further workflow after this number, or after this time.
 const WORKFLOWS_MAX: usize = 1_024;
 const TIME_MAX: Duration = Duration::from_secs(1);
+/// A replay stops at its first recorded wait after this time, so that the request gets a response.
+/// Its workflow is counted, but not as replayed.
+const REPLAY_MS_MAX: u64 = 30_000;
 
 /// The trial of one request.
 struct Trial<'a> {
@@ -103,7 +106,8 @@ impl Trial<'_> {
         let snapshot = planned_snapshot(self.turns, class, &object)?;
         let exported = class.class.method_like(&job.method);
         let method = MethodName::parse(exported.map_or(&job.method, |method| &method.name))?;
-        let context = turn_context(class, &method, &ready.message, &snapshot);
+        let mut context = turn_context(class, &method, &ready.message, &snapshot);
+        context.replay_stop_ms = Some(context.now_ms + REPLAY_MS_MAX);
         let replay = Replay::new(context, messages.journal(&job.name)?);
 
         let path = replay.path();
@@ -118,12 +122,14 @@ impl Trial<'_> {
             invoke: &call_of_workflow(&ready.message),
             client: None,
             source: TurnSource::of_message(&ready),
-            deadline: attempt_deadline(&class.class.settings.limits),
+            deadline: attempt_deadline(&class.class.settings.limits)
+                + Duration::from_millis(REPLAY_MS_MAX),
         };
         self.turns.metrics.replayed_steps.add(replay.steps() as u64);
         trial.replayed += 1;
         match try_workflow(&self.guests, class, &call, replay, snapshot).await {
-            Ok(()) => {}
+            Ok(true) => {}
+            Ok(false) => trial.replayed -= 1,
             // An import of the object has not ended.
             Err(problem) if problem.kind() == Code::Suspended => {}
             Err(problem) if is_unfinished(&problem) => return Err(problem),

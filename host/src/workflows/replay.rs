@@ -175,6 +175,11 @@ impl Replay {
         matches!(self.phase, Phase::Failed(..))
     }
 
+    /// Whether the turn has ended at [`TurnContext::replay_stop_ms`], before its replay.
+    pub(crate) fn is_cut(&self) -> bool {
+        matches!(self.phase, Phase::Yielded) && self.scheduler.is_replay_cut()
+    }
+
     /// The payload of the method, if the workflow has continued as new.
     pub(crate) fn payload(&self) -> Option<Bytes> {
         let (start, _) = self.scheduler.journal.start.as_ref()?;
@@ -487,6 +492,14 @@ impl WorkflowSteps for Replay {
         }
     }
 
+    fn replay_progress(&self) -> Option<usize> {
+        self.environment.is_replaying().then_some(self.passed.len())
+    }
+
+    fn note_replay_time(&mut self, now_ms: u64) {
+        self.scheduler.replayed_until_ms = now_ms;
+    }
+
     fn note_access(&mut self, describe: &dyn Fn() -> String) {
         if matches!(self.phase, Phase::BetweenSteps) {
             self.loose_access.get_or_insert_with(describe);
@@ -615,6 +628,9 @@ impl WorkflowSteps for Replay {
             }
             self.new_waits += 1;
             self.scheduler.decide();
+        } else if self.scheduler.is_replay_cut() {
+            self.phase = Phase::Yielded;
+            return Ok(None);
         }
 
         let Some((end, at)) = self.scheduler.undelivered.pop_first() else {

@@ -47,6 +47,8 @@ pub(crate) struct TurnContext {
     pub(crate) is_child: bool,
     /// The partition's time.
     pub(crate) now_ms: u64,
+    /// The time at which the dry run of a deployment stops a replay. Such a turn must not commit.
+    pub(crate) replay_stop_ms: Option<u64>,
     /// Random, and different in each turn.
     pub(crate) entropy: [u8; 32],
     /// The attempts of a step that does not set its own.
@@ -119,6 +121,8 @@ pub(super) struct Scheduler {
     pub(super) read_until: Position,
     /// The size of the entries that it has added.
     pub(super) new_bytes: u64,
+    /// The partition's time at the last wait of the replay. 0 if the turn has no replay.
+    pub(super) replayed_until_ms: u64,
     /// The steps without an end that the guest has reached.
     pub(super) open: BTreeMap<usize, OpenStep>,
     /// The compensations that the guest has begun and not ended.
@@ -137,6 +141,7 @@ impl Scheduler {
             read_until: journal.end(),
             journal,
             new_bytes: 0,
+            replayed_until_ms: 0,
             open: BTreeMap::new(),
             compensations: 0,
             is_ending: false,
@@ -167,14 +172,29 @@ impl Scheduler {
         name: &str,
         event: JournalEvent,
     ) -> Position {
+        // The timeout of a call or task counts from this entry, and a replay must not use it up.
+        let at_ms = match &event {
+            JournalEvent::Begun(start)
+                if matches!(start.kind(), StepKind::Call | StepKind::Task) =>
+            {
+                self.context.now_ms.max(self.replayed_until_ms)
+            }
+            _ => self.context.now_ms,
+        };
         let entry = JournalEntry {
-            at_ms: self.context.now_ms,
+            at_ms,
             name: name.to_owned(),
             step: at.map_or(0, |at| self.journal.number_of(at)),
             event: Some(event),
         };
         self.new_bytes += entry.bytes();
         self.journal.push(entry)
+    }
+
+    /// Whether the replay has reached [`TurnContext::replay_stop_ms`].
+    pub(super) fn is_replay_cut(&self) -> bool {
+        let stop_ms = self.context.replay_stop_ms;
+        stop_ms.is_some_and(|stop_ms| self.replayed_until_ms >= stop_ms)
     }
 
     pub(super) fn end(&mut self, at: usize, end: StepEnd) {
@@ -347,10 +367,12 @@ impl Scheduler {
     /// The end of a sleep, or the timeout of another step.
     fn deadline(&self, at: usize) -> Option<u64> {
         let step = &self.journal.steps[at];
-        let timeout_ms = self.open[&at].timeout_ms;
-        step.start
-            .due_ms
-            .or(timeout_ms.map(|ms| step.begun_ms.saturating_add(ms)))
+        let timeout = self.open[&at].timeout_ms.map(|ms| match ms {
+            // It sends no attempt, also if a replay has made the step begin after its turn.
+            0 => step.begun_ms.min(self.context.now_ms),
+            _ => step.begun_ms.saturating_add(ms),
+        });
+        step.start.due_ms.or(timeout)
     }
 
     fn passed_deadline(&self, at: usize) -> Option<Moment> {

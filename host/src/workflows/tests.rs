@@ -49,6 +49,7 @@ impl Workflow {
             class: ClassId(1),
             is_child: self.is_child,
             now_ms: self.now_ms,
+            replay_stop_ms: None,
             entropy: [0; 32],
             attempts: 3,
             backoff: |earlier| Duration::from_millis(10 << earlier),
@@ -260,6 +261,73 @@ fn timeout_stops_the_attempt_and_yields_to_its_result() {
         workflow.reply(1, reply);
         assert_eq!(workflow.turn(guest).unwrap(), expected);
         assert_eq!(workflow.sent[1..], [Purpose::CancelTask("w/a".into())]);
+    }
+}
+
+/// A workflow whose sleep `a` has ended at the time 5, and whose sleep `b` ends at the time 10.
+fn with_two_sleeps() -> Workflow {
+    let mut workflow = Workflow::default();
+    for now_ms in [0, 5] {
+        workflow.now_ms = now_ms;
+        workflow.turn(|flow| {
+            wait(flow, "a", Wait::Sleep(5))?;
+            wait(flow, "b", Wait::Sleep(10))
+        });
+    }
+    workflow.now_ms = 10;
+    workflow
+}
+
+#[test]
+fn replay_progresses_once_with_each_recorded_wait() {
+    let mut flow = with_two_sleeps().replay();
+    assert_eq!(flow.replay_progress(), Some(0));
+    wait(&mut flow, "a", Wait::Sleep(5)).unwrap();
+    assert_eq!(flow.replay_progress(), Some(1));
+
+    flow.set_awaited(&key("a"), true).unwrap();
+    next(&mut flow).unwrap();
+    assert_eq!(flow.replay_progress(), Some(1));
+
+    wait(&mut flow, "b", Wait::Sleep(10)).unwrap();
+    assert_eq!(flow.replay_progress(), None);
+}
+
+#[test]
+fn slow_replay_does_not_use_up_the_timeout_of_a_new_step() {
+    for (timeout_ms, end, attempts, due_ms) in
+        [(50, None, 1, Some(1_050)), (0, Some("c=timeout"), 0, None)]
+    {
+        let mut workflow = with_two_sleeps();
+        let ended = workflow.turn(|flow| {
+            wait(flow, "a", Wait::Sleep(5))?;
+            flow.note_replay_time(1_000);
+            wait(flow, "b", Wait::Sleep(10))?;
+            flow.begin_wait(&key("c"), task("")).unwrap();
+            flow.limit(&key("c"), None, Some(timeout_ms)).unwrap();
+            next(flow)
+        });
+        assert_eq!(ended.as_deref(), end);
+        assert_eq!(workflow.sent_attempts(), attempts);
+        assert_eq!(workflow.progress.due_ms, due_ms);
+    }
+}
+
+#[test]
+fn dry_run_stops_a_slow_replay_without_a_failure() {
+    let workflow = with_two_sleeps();
+    for (now_ms, is_cut) in [(99, false), (100, true)] {
+        let context = TurnContext {
+            replay_stop_ms: Some(100),
+            ..workflow.context()
+        };
+        let mut flow = Replay::new(context, workflow.entries.clone().into_iter().collect());
+        flow.note_replay_time(now_ms);
+        if wait(&mut flow, "a", Wait::Sleep(5)).is_some() {
+            wait(&mut flow, "b", Wait::Sleep(10)).unwrap();
+        }
+        flow.finish(Ok(CallOutput::NONE)).unwrap();
+        assert_eq!(flow.is_cut(), is_cut);
     }
 }
 

@@ -39,7 +39,13 @@ pub(crate) fn history(entries: Vec<(u64, JournalEntry)>) -> History {
         target: step.start.target.clone(),
         begun_ms: step.begun_ms,
         due_ms: step.start.due_ms,
-        ended: end_of(step).map(|end| (journal.time_of(end), journal.outcome_at(end))),
+        // After a replay, a call begins later than the turn that may end it at once.
+        ended: end_of(step).map(|end| {
+            (
+                journal.time_of(end).max(step.begun_ms),
+                journal.outcome_at(end),
+            )
+        }),
         attempts: step.attempt.number,
         last_problem: journal.last_problem(step),
     };

@@ -396,6 +396,18 @@ class Saga:
             counts.append(str(flow.step(f"count {index}", self._count)))
         return ",".join(counts)
 
+    @workflow
+    async def grind(self, flow: Flow, pages: int, rounds: int) -> str:
+        for index in range(16):
+            flow.step(f"step {index}", self._count)
+        for index in range(pages):
+            await flow.sleep(f"page {index}", timedelta(milliseconds=1))
+            for _ in range(rounds):
+                pass
+        while IS_NEW:
+            pass
+        return await flow.signal("go", str)
+
     def _count(self) -> int:
         self.count += 1
         return self.count

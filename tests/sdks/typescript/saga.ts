@@ -297,6 +297,16 @@ export default class Saga {
     return counts.join();
   }
 
+  async grind(flow: Flow, pages: number, rounds: number): Promise<string> {
+    for (let index = 0; index < 16; index++) flow.step(`step ${index}`, () => ++this.count);
+    for (let index = 0; index < pages; index++) {
+      await flow.sleep(`page ${index}`, 1);
+      for (let round = 0; round < rounds; round++);
+    }
+    while (isNew());
+    return await flow.signal<string>("go");
+  }
+
   async long(flow: Flow, steps: number, bytes: number): Promise<string> {
     flow.step("fill", () => {
       this.ballast = Array.from({ length: 1000 }, () => "x".repeat(100));

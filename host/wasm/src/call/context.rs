@@ -24,6 +24,9 @@ use crate::logs::GuestLogContext;
 const RESERVE_MAX: Duration = Duration::from_millis(500);
 /// The least time that a replay gets in addition to `wall_ms`.
 const REPLAY_EXTRA_MIN: Duration = Duration::from_millis(250);
+/// Between two recorded waits, the replay of a workflow has this multiple of the times of a turn.
+/// One turn has run that code within its limits, but perhaps on a faster host.
+pub(crate) const WORKFLOW_REPLAY_FACTOR: u32 = 2;
 
 /// One call of a method or function.
 #[derive(Debug, Clone)]
@@ -225,6 +228,11 @@ impl CallContext {
             return wall;
         }
         wall + REPLAY_EXTRA_MIN.max(wall / 4)
+    }
+
+    /// Returns how long the replay of a workflow with this number of steps may take at most.
+    pub fn workflow_replay_time(&self, steps: usize) -> Duration {
+        self.wall_time() * WORKFLOW_REPLAY_FACTOR * (steps as u32 + 1)
     }
 
     /// Returns what precedes `wall_ms` and `cpu_ms` in the manifest's keys for this run.

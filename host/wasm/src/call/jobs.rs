@@ -41,6 +41,10 @@ pub trait WorkflowSteps {
     /// The clocks and random numbers of the guest.
     fn environment(&self) -> WorkflowEnvironment;
     fn enter(&mut self);
+    /// The number of recorded waits that the guest has passed. `None` unless it is replaying.
+    fn replay_progress(&self) -> Option<usize>;
+    /// Tells the partition's time during a replay, which can be long after the start of the turn.
+    fn note_replay_time(&mut self, now_ms: u64);
     fn note_access(&mut self, describe: &dyn Fn() -> String);
     fn begin_step(&mut self, name: &FieldKey) -> Result<Option<Bytes>, Problem>;
     fn end_step(&mut self, value: Bytes) -> Result<(), Problem>;

@@ -5,6 +5,7 @@ mod jobs;
 mod messages;
 mod object_access;
 
+pub(crate) use context::WORKFLOW_REPLAY_FACTOR;
 pub use context::{Authorization, CallContext, ClassRevision, call_deadline};
 pub(crate) use jobs::TurnOver;
 pub use jobs::{TaskContext, Wait, WorkflowSteps};

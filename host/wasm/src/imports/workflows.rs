@@ -3,6 +3,7 @@
 
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, OUTPUT_PIECE_BYTES_MAX};
+use oprc_types::wire::Outcome;
 use wasmtime::Result;
 
 use super::arguments::{callee, check_payload, field_key, optional_key};
@@ -107,7 +108,7 @@ impl Host for StoreData {
 
     async fn next(&mut self) -> Result<Completion> {
         let (step, outcome) = loop {
-            if let Some(end) = steps(self, "workflows.next")?.next()? {
+            if let Some(end) = next_end(self)? {
                 break end;
             }
             record_version(self)?;
@@ -215,6 +216,23 @@ fn steps<'a>(
         misuse(operation, "the method is no workflow")
             .hint("list it in `workflows` in the manifest")
     })
+}
+
+/// Like [`WorkflowSteps::next`]. A replay gets new limits with each recorded wait that it passes
+/// for the first time, so a loop that waits for the same step again and again still ends.
+fn next_end(data: &mut StoreData) -> Result<Option<(String, Outcome)>, Problem> {
+    let now_ms = data.access.now_ms();
+    let steps = steps(data, "workflows.next")?;
+    let before = steps.replay_progress();
+    if before.is_some() {
+        steps.note_replay_time(now_ms);
+    }
+    let end = steps.next()?;
+    let after = steps.replay_progress();
+    if after != before {
+        data.begin_section(after.is_some());
+    }
+    Ok(end)
 }
 
 fn begin_wait(data: &mut StoreData, name: &str, wait: Wait, operation: &str) -> Result<()> {

@@ -22,7 +22,7 @@ use super::primitives_state::PrimitivesState;
 use super::refusal::network_misuse;
 use super::stdio::{GuestOutput, guest_logger};
 use super::upgrade_reads::UpgradeReads;
-use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver};
+use crate::call::{CallContext, Callee, NoAccess, ObjectAccess, TurnOver, WORKFLOW_REPLAY_FACTOR};
 use crate::http::{AsyncRequests, HttpClient, HttpState, OpenRequest, OutgoingRequests};
 use crate::journal::GeneratedUuids;
 use crate::journal::{
@@ -273,6 +273,19 @@ impl StoreData {
             stderr.begin_turn(logger);
         }
         mem::replace(self, next)
+    }
+
+    /// Restarts the processor time and the wall time of a workflow that has reached the beginning
+    /// of its replay, a recorded wait, or the end of its replay. A late run gets no further time,
+    /// because the scheduler polls it without a permit.
+    pub(crate) fn begin_section(&mut self, is_replay: bool) {
+        let now = Instant::now();
+        if now < self.deadline {
+            let factor = if is_replay { WORKFLOW_REPLAY_FACTOR } else { 1 };
+            self.deadline = now + self.call.wall_time() * factor;
+            let deadline = self.deadline.min(self.call.deadline);
+            self.execution_time.begin_section(factor, deadline);
+        }
     }
 
     /// Ends the turn of a workflow, and returns with the data of its next one.

@@ -1,4 +1,7 @@
 //! Measures the processor time of a turn, and runs a turn until its deadline.
+//!
+//! The replay of a workflow repeats the work of many turns, so one limit for all of it would stop
+//! a workflow that has never exceeded a limit. Such a run is divided into [`Section`]s instead.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -9,6 +12,7 @@ use std::time::{Duration, Instant};
 use oprc_types::catalog::MethodKind;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::WORKFLOW_CPU_FACTOR;
+use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
 
 use super::epoch_ticker::TICK;
@@ -20,6 +24,17 @@ use crate::call::CallContext;
 const FIRST_POLL_MAX: Duration = TICK.saturating_mul(2);
 /// The value of `poll_start` during the first poll.
 const FIRST_POLL: u64 = u64::MAX;
+
+/// A part of a run with limits of its own: the replay of a workflow from one recorded wait to the
+/// next, or the new work after the replay.
+#[derive(Debug, Clone, Copy)]
+struct Section {
+    /// The processor time that the run had used before the section.
+    earlier: Duration,
+    /// The section has this multiple of the processor time of a turn.
+    factor: u32,
+    deadline: tokio::time::Instant,
+}
 
 /// The processor time of one turn: the time that its thread ran during the turn's polls.
 ///
@@ -40,6 +55,8 @@ pub(crate) struct ExecutionTime {
     excluded: AtomicU64,
     /// The current poll ends with an interrupt, and not with a wait.
     is_interrupted: AtomicBool,
+    /// `None` while the limits apply to the whole run.
+    section: Mutex<Option<Section>>,
 }
 
 impl ExecutionTime {
@@ -51,6 +68,7 @@ impl ExecutionTime {
             poll_start: AtomicU64::new(FIRST_POLL),
             excluded: AtomicU64::new(0),
             is_interrupted: AtomicBool::new(false),
+            section: Mutex::new(None),
         }
     }
 
@@ -79,6 +97,25 @@ impl ExecutionTime {
         self.completed.fetch_add(nanos(time), Ordering::Relaxed);
     }
 
+    /// Gives the run `factor` times the processor time of a turn from now on, and replaces the
+    /// deadline of [`run_metered`]. Call it from within a poll.
+    pub(crate) fn begin_section(&self, factor: u32, deadline: tokio::time::Instant) {
+        *self.section.lock() = Some(Section {
+            earlier: self.used(),
+            factor,
+            deadline,
+        });
+    }
+
+    /// Returns the processor time that the current section may use, or else the whole run.
+    pub(crate) fn limit(&self, call: &CallContext) -> Duration {
+        call.cpu_time() * self.section().map_or(1, |section| section.factor)
+    }
+
+    fn section(&self) -> Option<Section> {
+        *self.section.lock()
+    }
+
     /// Checks the processor time so far. Call it from within a poll.
     ///
     /// # Errors
@@ -91,12 +128,18 @@ impl ExecutionTime {
     pub(crate) fn check_ahead(&self, further: Duration, call: &CallContext) -> Result<(), Problem> {
         let prefix = call.limit_prefix();
         let cpu_ms = call.limits.cpu_ms;
-        if self.used() + further <= call.cpu_time() {
+        let (earlier, factor) = self
+            .section()
+            .map_or((Duration::ZERO, 1), |it| (it.earlier, it.factor));
+        if self.used() + further <= earlier + self.limit(call) {
             return Ok(());
         }
-        let detail = if call.kind == MethodKind::Workflow {
+        let detail = if factor > 1 {
+            let times = WORKFLOW_CPU_FACTOR * factor;
+            format!("the replay exceeded {times} times cpu_ms = {cpu_ms} between two waits")
+        } else if call.kind == MethodKind::Workflow {
             format!(
-                "the workflow and its replay exceeded {WORKFLOW_CPU_FACTOR} times cpu_ms = {cpu_ms}"
+                "the workflow exceeded {WORKFLOW_CPU_FACTOR} times cpu_ms = {cpu_ms} in one turn"
             )
         } else {
             format!("the method exceeded its processor time of {prefix}cpu_ms = {cpu_ms}")
@@ -118,6 +161,7 @@ impl ExecutionTime {
     /// Starts the measurement anew, for the first poll of another turn.
     pub(crate) fn restart(&self) {
         self.completed.store(0, Ordering::Relaxed);
+        *self.section.lock() = None;
         self.resume();
     }
 
@@ -138,8 +182,8 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`. Only a
-/// future that needs a second poll pays for a timer.
+/// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`, or by
+/// the deadline of its current section. Only a future that needs a second poll pays for a timer.
 pub(crate) async fn run_metered<F: Future>(
     mut future: Pin<&mut F>,
     execution_time: &ExecutionTime,
@@ -154,8 +198,12 @@ pub(crate) async fn run_metered<F: Future>(
             Poll::Ready(output) => Poll::Ready(Some(output)),
             Poll::Pending => {
                 execution_time.pause();
+                let deadline = execution_time.section().map_or(deadline, |it| it.deadline);
                 let timer =
                     timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
+                if timer.deadline() != deadline {
+                    timer.as_mut().reset(deadline);
+                }
                 // The guest may have used up the budget of the task. Within it, the timer would
                 // then never be ready.
                 pin!(unconstrained(timer.as_mut())).poll(cx).map(|()| None)
@@ -283,6 +331,38 @@ mod tests {
             run_metered(pin!(work), &ExecutionTime::new(), soon).await,
             None
         );
+    }
+
+    #[tokio::test]
+    async fn each_section_has_its_own_processor_time() {
+        let call = crate::tests::call("C", "m").unwrap();
+        let turn = call.cpu_time();
+        let time = ExecutionTime::new();
+        for _ in 0..10 {
+            time.begin_section(2, far_deadline());
+            time.add(turn * 3 / 2);
+            time.check(&call).unwrap();
+        }
+        // What earlier sections have left over is lost.
+        time.begin_section(1, far_deadline());
+        time.add(turn * 3 / 2);
+        assert_eq!(time.check(&call).unwrap_err().kind(), Code::CpuLimit);
+    }
+
+    #[tokio::test]
+    async fn deadline_of_a_section_replaces_that_of_the_run() {
+        let time = ExecutionTime::new();
+        let start = tokio::time::Instant::now();
+        let mut has_outlasted_run = false;
+        let work = async {
+            time.begin_section(1, far_deadline());
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            has_outlasted_run = true;
+            time.begin_section(1, start);
+            std::future::pending::<()>().await;
+        };
+        assert_eq!(run_metered(pin!(work), &time, start).await, None);
+        assert!(has_outlasted_run);
     }
 
     #[tokio::test]

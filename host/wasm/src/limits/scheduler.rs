@@ -36,7 +36,7 @@ use tokio::task::{JoinError, JoinHandle, yield_now};
 use tokio::time::{Instant, timeout_at};
 
 use super::{ClassSemaphores, KeyedSemaphores, runtime_threads};
-use crate::call::CallContext;
+use crate::call::{CallContext, WORKFLOW_REPLAY_FACTOR};
 
 /// Computing guests of one class, for each thread of the pool. With more than one, a few long calls
 /// do not block their class.
@@ -109,6 +109,9 @@ pub struct ScheduledCall {
     is_recovery: bool,
     is_task: bool,
     deadline: Instant,
+    /// How long the run may be queued whatever `deadline` is. The replay of a workflow moves its
+    /// deadline by up to this time at each recorded wait.
+    queued_min: Duration,
 }
 
 impl ScheduledCall {
@@ -119,6 +122,11 @@ impl ScheduledCall {
             is_recovery: call.is_part_of_recovery(),
             is_task: call.kind == MethodKind::Task,
             deadline: call.deadline.min(Instant::now() + call.wall_time()),
+            queued_min: if call.kind == MethodKind::Workflow {
+                call.wall_time() * WORKFLOW_REPLAY_FACTOR
+            } else {
+                Duration::ZERO
+            },
         }
     }
 }
@@ -236,7 +244,7 @@ impl Scheduler {
             cx.waker().wake_by_ref();
             Poll::Pending
         };
-        let deadline = call.deadline;
+        let deadline = call.deadline.max(Instant::now() + call.queued_min);
         let task = self.pool.spawn(async move {
             let _permit = if let Ok(permit) = semaphore.try_acquire() {
                 Some(permit)
@@ -370,6 +378,7 @@ mod tests {
             is_recovery: false,
             is_task: false,
             deadline: Instant::now() + Duration::from_hours(1),
+            queued_min: Duration::ZERO,
         }
     }
 

@@ -386,6 +386,9 @@ impl LoadedComponent {
 
         if let Some(steps) = store.data_mut().access.workflow() {
             steps.enter();
+            if steps.replay_progress().is_some() {
+                store.data_mut().begin_section(true);
+            }
         }
         let guest = Guest {
             store,

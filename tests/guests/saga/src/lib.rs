@@ -444,6 +444,23 @@ impl Saga {
         Ok(counts.join(","))
     }
 
+    /// For each of `pages`, sleeps and then counts to `rounds`. Then waits for `go`. The edition
+    /// `v2` never comes to that wait.
+    pub fn grind(flow: &Flow<Self>, pages: u32, rounds: u32) -> Ended {
+        // With this number of steps, the workflow stays in its instance.
+        for step in 0..16 {
+            flow.step(&format!("step {step}"), Self::increment);
+        }
+        for page in 0..pages {
+            flow.sleep(&format!("page {page}"), SOON).wait()?;
+            for round in 0..rounds {
+                black_box(round);
+            }
+        }
+        while black_box(is_new()) {}
+        signal(flow, "go").wait()
+    }
+
     fn append(&mut self, text: &str) {
         self.log.push_back(text.to_owned());
     }

@@ -46,7 +46,7 @@ impl wit::HostCodec for StoreData {
         let output_max = (self.memory.mib_max() * MIB).min(output_max as usize);
         let output_bytes = codec.lock().output_bytes_max(data.len()).min(output_max);
         // The whole time, so that a codec which gives up has certainly caused `cpu-limit`.
-        let cpu_time = self.call.cpu_time();
+        let cpu_time = self.execution_time.limit(&self.call);
 
         let cost = Cost::High(data.len() + output_bytes);
         let work = move || {

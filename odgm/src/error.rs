@@ -153,9 +153,12 @@ pub(crate) enum StorageFault {
     Damage,
 }
 
-/// How `RocksDB` names its reads in errors (`env/io_posix.cc` and `env/fs_posix.cc`), in lower
-/// case.
-const READS: [&str; 4] = [
+/// The operation of an [`OdgmError::Io`] from a read of a database's file without `RocksDB`.
+pub(crate) const READ_WAL: &str = "read the write-ahead log";
+/// How reads are named in errors, in lower case. `RocksDB` has its names in `env/io_posix.cc` and
+/// `env/fs_posix.cc`.
+const READS: [&str; 5] = [
+    READ_WAL,
     "while pread",
     "while reading file",
     "while open a file for random read",

@@ -7,21 +7,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use oprc_types::id::GroupId;
+use parking_lot::Mutex;
 use prost::Message;
 use rocksdb::{DB, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions};
 
 use super::data_dir::DirLock;
 use super::log_keys::{LOG_INDEX_END, LogKey};
 use super::rocksdb_options::{CacheReads, SharedOptions};
+use super::sync_marks::MarkWriter;
+use super::torn_tail::{OUTLOOK, remove_torn_tail};
 use super::{log_keys, rocksdb_options};
 use crate::error::OdgmError;
 use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
+
+const RECORD_POSITION: &str = "record the synced position in";
 
 /// The open log database.
 pub(crate) struct LogDb {
     pub(crate) db: DB,
     synced: WriteOptions,
     buffered: WriteOptions,
+    /// Locked during each write.
+    marks: Mutex<MarkWriter>,
     lock: DirLock,
     options: Options,
     write_count: Arc<WriteCount>,
@@ -83,13 +90,14 @@ impl LogDb {
         first_count: u64,
     ) -> Result<Self, OdgmError> {
         let options = shared.log()?;
+        remove_torn_tail(path)?;
         let db = DB::open(&options, path).map_err(|error| match error.kind() {
             ErrorKind::Corruption => {
-                let outlook = "other hosts rebuild it if they are a majority; a host that is alone needs `oprc backup restore`";
-                OdgmError::corrupt("the log database", format!("{error}; {outlook}"))
+                OdgmError::corrupt("the log database", format!("{error}; {OUTLOOK}"))
             }
             _ => OdgmError::database("open the log database")(error),
         })?;
+        let marks = MarkWriter::create(path).map_err(OdgmError::io(RECORD_POSITION, path))?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(Self {
@@ -98,6 +106,7 @@ impl LogDb {
             db,
             synced,
             buffered: WriteOptions::default(),
+            marks: Mutex::new(marks),
             lock,
             options,
         })
@@ -117,13 +126,18 @@ impl LogDb {
     ///
     /// # Errors
     /// The write fails, or the data directory was removed.
-    pub(crate) fn write(&self, batch: WriteBatch, sync: bool) -> Result<(), OdgmError> {
+    pub(crate) fn write(&self, mut batch: WriteBatch, sync: bool) -> Result<(), OdgmError> {
         // in a removed directory, fsync still succeeds, but the files are lost
         self.lock.check()?;
         let options = if sync { &self.synced } else { &self.buffered };
+        let mut marks = self.marks.lock();
+        marks.add_to(&mut batch);
         self.db
             .write_opt(batch, options)
             .map_err(OdgmError::database("write the log"))?;
+        marks
+            .record_write(sync)
+            .map_err(|error| OdgmError::io(RECORD_POSITION, marks.dir())(error))?;
         if sync {
             // There is only one writer, so no unsynced write has followed.
             self.write_count

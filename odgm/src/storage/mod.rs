@@ -41,7 +41,10 @@ pub(crate) mod state_db;
 mod state_db_tests;
 pub(crate) mod state_key;
 mod store;
+mod sync_marks;
+mod torn_tail;
 mod usage_index;
+mod wal_files;
 
 pub(crate) use self::active_version::ActiveVersion;
 pub use self::call_pages::{PageRange, RecordPage};

@@ -108,13 +108,13 @@ impl SharedOptions {
         let mut options = self.base()?;
         options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
         options.set_compression_type(DBCompressionType::None);
-        // Acknowledged entries are in the WAL, so damage in it must be an error. Only an incomplete
-        // last record is dropped, because it was never acknowledged. The other recovery modes
-        // silently drop everything after the damage.
+        // Acknowledged entries are in the WAL, so damage in it must be an error. This mode drops
+        // only an incomplete last record, and `torn_tail.rs` removes other torn writes before the
+        // database is opened. The other recovery modes silently drop everything after the damage.
         //
-        // This mode requires that WAL files are not recycled. A recycled file has old records
-        // behind the new ones. They look like damage, and stored values could be crafted to look
-        // like records.
+        // This mode and `wal_files.rs` require that WAL files are neither recycled nor compressed.
+        // A recycled file has old records behind the new ones. They look like damage, and stored
+        // values could be crafted to look like records.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         // detects WAL files that are missing or too short
         options.set_track_and_verify_wals_in_manifest(true);

@@ -58,7 +58,7 @@ async fn log_with_damage_in_the_middle_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn incomplete_last_record_is_dropped() {
+async fn log_without_the_end_of_an_acknowledged_commit_is_rejected() {
     let image = crashed().await;
     let wal = newest_wal(image.path());
     let bytes = std::fs::metadata(&wal).unwrap().len();
@@ -68,8 +68,21 @@ async fn incomplete_last_record_is_dropped() {
         .unwrap()
         .set_len(bytes - 3)
         .unwrap();
+    let opened = Odgm::open(OdgmConfig::new(image.path())).await;
+    let error = opened.err().expect("a short log is not opened");
+    assert!(error.to_string().contains("was synced up to"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn torn_write_after_the_acknowledged_commits_is_dropped() {
+    let image = crashed().await;
+    let wal = newest_wal(image.path());
+    let mut bytes = std::fs::read(&wal).unwrap();
+    bytes.extend_from_within(..50);
+    bytes.resize(bytes.len() + 50_000, 0);
+    std::fs::write(&wal, bytes).unwrap();
     let odgm = open(image.path()).await;
-    let value = (COMMITS - 1).to_string();
+    let value = COMMITS.to_string();
     assert_eq!(
         fields(&odgm.partitions()[0].reader(), "a"),
         [("value".to_owned(), value)]

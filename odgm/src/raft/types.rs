@@ -1,7 +1,7 @@
 //! The types that openraft is instantiated with, and those that callers of a group use.
 
-use std::fmt;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use openraft::impls::{
@@ -32,6 +32,48 @@ pub(crate) enum Command {
     Verify(Arc<VerifyReplicas>),
     /// A change of the partitions that share the log; never in group 0.
     Shared(Arc<SharedCommand>),
+    /// Stands for a committed entry that is still in the log, until [`read_deferred`] replaces it.
+    /// It is never stored or sent.
+    Deferred(DeferredEntries),
+}
+
+/// Reads entries of a log on demand, in order. Each [`Command::Deferred`] that stands for one of
+/// these entries has a clone, and the clones share their position.
+#[derive(Clone)]
+pub(crate) struct DeferredEntries(Arc<Mutex<dyn Iterator<Item = io::Result<RaftEntry>> + Send>>);
+
+impl DeferredEntries {
+    pub(super) fn new(
+        entries: impl Iterator<Item = io::Result<RaftEntry>> + Send + 'static,
+    ) -> Self {
+        Self(Arc::new(Mutex::new(entries)))
+    }
+}
+
+impl fmt::Debug for DeferredEntries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DeferredEntries")
+    }
+}
+
+impl PartialEq for DeferredEntries {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// Returns the entry that a [`Command::Deferred`] stands for, and any other entry unchanged.
+/// Deferred entries must be read once each, in the order of the log.
+///
+/// # Errors
+/// The log cannot be read, or lacks the entry.
+pub(super) fn read_deferred(entry: RaftEntry) -> io::Result<RaftEntry> {
+    let EntryPayload::Normal(Command::Deferred(entries)) = &entry.payload else {
+        return Ok(entry);
+    };
+    let read = entries.0.lock().next().transpose()?;
+    read.filter(|read| read.log_id == entry.log_id)
+        .ok_or_else(|| io::Error::other(format!("the log lacks entry {}", entry.log_id)))
 }
 
 /// Size of the header of a stored entry (see `log_codec.rs`).

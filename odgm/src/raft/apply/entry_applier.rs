@@ -28,7 +28,7 @@ use crate::conflicts::ConflictTable;
 use crate::error::OdgmError;
 use crate::raft::log::log_codec;
 use crate::raft::types::{
-    Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig,
+    Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig, read_deferred,
 };
 use crate::records::{AppliedRecord, SharedOperation, VerificationRecord, VerifyReplicas};
 use crate::storage::failure_latch::Poison;
@@ -188,6 +188,9 @@ impl EntryApplier {
             EntryPayload::Normal(Command::Verify(step)) => {
                 return self.apply_verification(batch, step, entry.log_id);
             }
+            EntryPayload::Normal(Command::Deferred(_)) => {
+                unreachable!("`apply` reads a deferred entry first")
+            }
         };
 
         self.write(batch, entry.log_id)?;
@@ -310,6 +313,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
     {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            let entry = read_deferred(entry)?;
             let _pending = self.state.db().applying.begin();
             let reply = self.apply_or_halt(&entry)?;
             // A quarantined replica must not tell a caller whether a commit took effect: its state

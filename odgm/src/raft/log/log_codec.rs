@@ -120,6 +120,9 @@ pub(crate) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
         EntryPayload::Normal(Command::Shared(shared)) => {
             shared.stored(|body, version| encode((version, KIND_SHARED, term), body))
         }
+        EntryPayload::Normal(Command::Deferred(_)) => {
+            unreachable!("only the state machine gets deferred entries")
+        }
     };
     // A command is proposed again only if it was not appended, so it never gets a second term.
     debug_assert_eq!(bytes[2..HEADER_BYTES], term.to_be_bytes());

@@ -6,13 +6,13 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt as _, stream};
-use openraft::OptionalSend;
 use openraft::storage::RaftLogReader;
+use openraft::{EntryPayload, OptionalSend};
 
 use super::group_log::GroupLog;
 use super::log_codec;
 use crate::error::OdgmError;
-use crate::raft::types::{RaftEntry, RaftVote, TypeConfig};
+use crate::raft::types::{Command, DeferredEntries, RaftEntry, RaftVote, TypeConfig};
 
 /// The approximate size of the pieces in which entries are read. A single entry may be larger.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -87,6 +87,37 @@ impl GroupLog {
     }
 }
 
+/// The entries of a range, of which one chunk at a time is in memory. An error is the last item.
+struct ChunkedEntries {
+    log: Arc<GroupLog>,
+    chunk: std::vec::IntoIter<RaftEntry>,
+    unread: Range<u64>,
+}
+
+impl ChunkedEntries {
+    fn new(log: &Arc<GroupLog>, range: Range<u64>) -> Self {
+        Self {
+            log: log.clone(),
+            chunk: Vec::new().into_iter(),
+            unread: range,
+        }
+    }
+}
+
+impl Iterator for ChunkedEntries {
+    type Item = io::Result<RaftEntry>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.chunk.as_slice().is_empty() && !self.unread.is_empty() {
+            match self.log.next_chunk(&mut self.unread) {
+                Ok(chunk) => self.chunk = chunk.into_iter(),
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        self.chunk.next().map(Ok)
+    }
+}
+
 fn to_range(bounds: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match bounds.start_bound() {
         Bound::Included(start) => *start,
@@ -127,17 +158,32 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(self.0.memory.lock().vote)
     }
 
+    /// Returns the entries with [`Command::Deferred`] in place of each command. A membership stays,
+    /// because openraft builds the response to its change from this stream.
+    ///
+    /// Only openraft's state machine worker calls this. It collects the whole stream before it
+    /// applies the first entry, and limits its read-ahead only by the number of entries
+    /// (`core/sm/worker/reader.rs`). With their contents, the entries of a replica that is behind
+    /// could take gigabytes. So the state machine reads each chunk again when it gets there. The
+    /// entries are still in the log then, because a purge waits for a snapshot that includes them.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<RaftEntry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        // In chunks, so that the use of memory does not depend on the range.
-        let log = self.0.clone();
-        let mut rest = to_range(&range);
-        let chunks =
-            std::iter::from_fn(move || (!rest.is_empty()).then(|| log.next_chunk(&mut rest)));
-        stream::iter(chunks)
-            .map_ok(|chunk| stream::iter(chunk.into_iter().map(Ok)))
-            .try_flatten()
+        let range = to_range(&range);
+        let has_command = |entry: &RaftEntry| matches!(entry.payload, EntryPayload::Normal(_));
+        let commands = ChunkedEntries::new(&self.0, range.clone())
+            .filter(move |read| read.as_ref().map_or(true, has_command));
+        let commands = DeferredEntries::new(commands);
+        stream::iter(ChunkedEntries::new(&self.0, range)).map_ok(move |mut entry| {
+            if let EntryPayload::Normal(command) = &mut entry.payload {
+                *command = Command::Deferred(commands.clone());
+            }
+            entry
+        })
     }
 }
+
+#[cfg(test)]
+#[path = "log_reader_tests.rs"]
+mod tests;

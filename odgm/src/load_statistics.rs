@@ -78,6 +78,9 @@ pub struct CallWork {
     pub turns: u32,
     /// The time of those from their arrival to their commit, together.
     pub turn_time: Duration,
+    /// The commits that were submitted together with a commit to another partition of the group.
+    /// If a split separates the partitions, such a transaction needs a two-phase commit.
+    pub cross_partition_commits: u32,
 }
 
 impl CallWork {
@@ -86,6 +89,9 @@ impl CallWork {
         self.processor_time += other.processor_time;
         self.turns = self.turns.saturating_add(other.turns);
         self.turn_time += other.turn_time;
+        self.cross_partition_commits = self
+            .cross_partition_commits
+            .saturating_add(other.cross_partition_commits);
     }
 }
 

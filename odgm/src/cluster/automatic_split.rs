@@ -5,7 +5,7 @@
 //! partitions: `placement/` then spreads replicas and leaders of the groups over the hosts.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, Grid, NodeState, PartitionInfo};
@@ -29,8 +29,15 @@ const HEAVY_RUN_MIN: Duration = Duration::from_micros(500);
 /// Lighter turns are spread only if a grid has this many at a time, on average. With fewer, each
 /// group would get batches so small that turns cost more than they gain.
 const CONCURRENT_TURNS_MIN: u32 = 128;
-/// A group is split after this number of busy intervals in a row, because a split cannot be undone.
-const BUSY_INTERVALS_MIN: u32 = 4;
+/// A split cannot be undone, so it is decided from this number of intervals: a minute.
+const EVIDENCE_INTERVALS: usize = 30;
+/// The intervals of that minute in which a busy group may be quiet, as during a pause of a client.
+const QUIET_INTERVALS_MAX: usize = 3;
+/// A group is not split by load if one turn in this many commits together with another partition.
+/// Across groups, such a transaction takes several entries and round trips instead of one.
+const TURNS_PER_CROSS_PARTITION_COMMIT: u32 = 10;
+/// Fewer such commits in a minute cost little, even if the group has no other commits.
+const CROSS_PARTITION_COMMITS_MIN: u32 = 120;
 /// Entries that a voter may lack when its group is split. Those of a busy group are always some
 /// entries behind.
 const LAG_ENTRIES_MAX: u64 = 64;
@@ -69,38 +76,62 @@ impl Replication {
 /// The groups that a host leads, by number.
 pub(super) type LedGroups = BTreeMap<GroupId, Replication>;
 
-/// What a host knows about the work of its calls.
+/// The work of a host's calls in each partition, for each of the last [`EVIDENCE_INTERVALS`]. The
+/// oldest interval is first.
 #[derive(Debug, Default)]
-pub(super) struct Load {
-    /// The processor time of each partition in the last interval, in microseconds.
-    micros: BTreeMap<PartitionId, u64>,
-    /// For each group, the number of intervals in a row in which it has been busy.
-    busy_intervals: BTreeMap<GroupId, u32>,
-}
+pub(super) struct Load(VecDeque<BTreeMap<PartitionId, CallWork>>);
 
 impl Load {
     /// Records the work of each partition in one [`WORK_INTERVAL`].
-    pub(crate) fn record(&mut self, view: &CatalogView, work: &BTreeMap<PartitionId, CallWork>) {
-        let before = std::mem::take(self);
-        for grid in &view.grids {
-            let mut groups = BTreeMap::<GroupId, GroupWork>::new();
-            for info in &grid.partitions {
-                let work = work.get(&info.id).copied().unwrap_or_default();
-                self.micros
-                    .insert(info.id, time_of(work).as_micros() as u64);
-                let sum = groups.entry(info.group).or_default();
-                sum.partitions += 1;
-                sum.calls.add(work);
-            }
-
-            for (group, work) in groups {
-                if work.is_worth_spreading(grid) {
-                    let intervals = before.busy_intervals.get(&group).unwrap_or(&0) + 1;
-                    self.busy_intervals.insert(group, intervals);
-                }
-            }
+    pub(crate) fn record(&mut self, work: BTreeMap<PartitionId, CallWork>) {
+        if self.0.len() == EVIDENCE_INTERVALS {
+            self.0.pop_front();
         }
+        self.0.push_back(work);
     }
+
+    /// The work of a group in each interval.
+    fn of_group(&self, grid: &Grid, group: GroupId) -> Vec<GroupWork> {
+        let in_interval = |work: &BTreeMap<PartitionId, CallWork>| {
+            let mut sum = GroupWork::default();
+            for info in grid.partitions.iter().filter(|info| info.group == group) {
+                let calls = work.get(&info.id).copied().unwrap_or_default();
+                sum.partitions += 1;
+                sum.calls.add(calls);
+            }
+            sum
+        };
+        self.0.iter().map(in_interval).collect()
+    }
+
+    /// The processor time of each partition in all intervals, in microseconds.
+    fn micros(&self) -> BTreeMap<PartitionId, u64> {
+        let mut micros = BTreeMap::new();
+        for (partition, work) in self.0.iter().flatten() {
+            *micros.entry(*partition).or_default() += time_of(*work).as_micros() as u64;
+        }
+        micros
+    }
+}
+
+/// Whether a group was worth spreading from the first to the last of [`EVIDENCE_INTERVALS`].
+fn is_busy_for_a_minute(intervals: &[GroupWork], grid: &Grid) -> bool {
+    let is_busy = |work: &GroupWork| work.is_worth_spreading(grid);
+    intervals.len() == EVIDENCE_INTERVALS
+        && intervals.first().is_some_and(is_busy)
+        && intervals.last().is_some_and(is_busy)
+        && intervals.iter().filter(|work| !is_busy(work)).count() <= QUIET_INTERVALS_MAX
+}
+
+/// Whether a split would turn many commits of a group into two-phase commits. Objects are placed by
+/// hash, so any split separates the objects of about half of these transactions, or of more.
+fn has_many_cross_partition_commits(intervals: &[GroupWork]) -> bool {
+    let mut total = CallWork::default();
+    for work in intervals {
+        total.add(work.calls);
+    }
+    let limit = total.turns / TURNS_PER_CROSS_PARTITION_COMMIT;
+    total.cross_partition_commits >= limit.max(CROSS_PARTITION_COMMITS_MIN)
 }
 
 /// The work of a group in one interval.
@@ -229,8 +260,8 @@ pub(super) fn choose_split_by_size(
 }
 
 /// Returns the split of `group` if all of this is true:
-/// - It has been busy for [`BUSY_INTERVALS_MIN`], and no single partition has had three quarters of
-///   the work.
+/// - It has been busy for a minute, and no single partition has had three quarters of the work.
+/// - Few of its commits in that minute would have needed a two-phase commit after a split.
 /// - It has more than one host's part of the partitions of its grid.
 /// - The grid has fewer groups than it has hosts. Leaders are balanced by their number, so one
 ///   group for each host is the aim.
@@ -239,16 +270,20 @@ pub(super) fn choose_split_by_load(
     group: GroupId,
     load: &Load,
 ) -> Option<SplitGroupCommand> {
-    let is_busy = *load.busy_intervals.get(&group)? >= BUSY_INTERVALS_MIN;
     let grid = view.grid_of(view.group(group)?.id)?;
+    let intervals = load.of_group(grid, group);
+    if !is_busy_for_a_minute(&intervals, grid) || has_many_cross_partition_commits(&intervals) {
+        return None;
+    }
+
     let groups: BTreeSet<GroupId> = grid.partitions.iter().map(|info| info.group).collect();
     let nodes = view.nodes.iter().filter(|node| grid.admits(node));
     let hosts = nodes.filter(|node| node.state() == NodeState::Live).count();
     let partitions_max = grid.partitions.len().div_ceil(hosts.max(1));
-    let group = Candidate::new(view, group, &load.micros);
+    let group = Candidate::new(view, group, &load.micros());
     let heaviest = group.partitions.iter().map(|(_, weight)| weight).max()?;
     let is_divisible = group.partitions.len() > partitions_max && heaviest * 4 < group.weight() * 3;
-    (is_busy && is_divisible && groups.len() < hosts).then(|| group.into_split(partitions_max))
+    (is_divisible && groups.len() < hosts).then(|| group.into_split(partitions_max))
 }
 
 #[cfg(test)]

@@ -95,10 +95,25 @@ fn split_waits_for_lost_hosts_moves_and_other_splits() {
     }
 }
 
-/// The numbers of partitions in the groups of a grid of 16, after a minute. `work` returns the runs
-/// and their milliseconds for an interval and a partition. `writers` always have a turn in
+/// The numbers of partitions in the groups of a grid of 16, after three minutes. `work` returns the
+/// runs and their milliseconds for an interval and a partition. `writers` always have a turn in
 /// flight; without any, the runs only read.
 fn logs_after(hosts: u64, writers: u32, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
+    group_sizes(hosts, 90, |interval, partition| {
+        let (runs, ms) = work(interval, partition);
+        CallWork {
+            runs,
+            processor_time: Duration::from_millis(ms),
+            turns: if writers > 0 { runs } else { 0 },
+            turn_time: WORK_INTERVAL * writers / 16,
+            ..CallWork::default()
+        }
+    })
+}
+
+/// The numbers of partitions in the groups of a grid of 16, after some intervals. `work` gets an
+/// interval and a partition.
+fn group_sizes(hosts: u64, intervals: u32, work: impl Fn(u32, u64) -> CallWork) -> Vec<usize> {
     let mut view = view();
     let first = view.grids[0].partitions[0].clone();
     view.grids[0].partitions = (1..=16)
@@ -114,21 +129,9 @@ fn logs_after(hosts: u64, writers: u32, work: fn(u32, u64) -> (u32, u64)) -> Vec
         })
         .collect();
     let mut load = Load::default();
-    for interval in 0..30 {
-        let of_partition = |number| {
-            let (runs, ms) = work(interval, number);
-            let processor_time = Duration::from_millis(ms);
-            (
-                PartitionId(number),
-                CallWork {
-                    runs,
-                    processor_time,
-                    turns: if writers > 0 { runs } else { 0 },
-                    turn_time: WORK_INTERVAL * writers / 16,
-                },
-            )
-        };
-        load.record(&view, &(1..=16).map(of_partition).collect());
+    for interval in 0..intervals {
+        let of_partition = |number| (PartitionId(number), work(interval, number));
+        load.record((1..=16).map(of_partition).collect());
         let split = view
             .groups()
             .keys()
@@ -160,11 +163,56 @@ fn heavy_calls_and_many_light_ones_get_one_log_for_each_host() {
 fn other_loads_keep_one_log() {
     let light = |_, _| (10_000, 1_000);
     let rare = |_, _| (1, 20);
-    let bursts = |interval, _| (1, 200 * u64::from(interval % BUSY_INTERVALS_MIN));
+    let bursts = |interval, _| (1, 200 * u64::from(interval % 4));
     let one_object = |_, partition| (1, if partition == 5 { 2_000 } else { 10 });
     for (nth, work) in [light, rare, bursts, one_object].into_iter().enumerate() {
         assert_eq!(logs_after(6, 64, work), [16], "load {nth}");
     }
+}
+
+/// The work of a partition in an interval with heavy calls.
+fn heavy(turns: u32, cross_partition_commits: u32) -> CallWork {
+    CallWork {
+        runs: 100,
+        processor_time: Duration::from_millis(150),
+        turns,
+        cross_partition_commits,
+        ..CallWork::default()
+    }
+}
+
+#[test]
+fn split_needs_a_minute_of_load() {
+    let is_split = |is_busy: &dyn Fn(u32) -> bool| {
+        let work = |interval, _| {
+            if is_busy((WORK_INTERVAL * interval).as_secs() as u32) {
+                heavy(0, 0)
+            } else {
+                CallWork::default()
+            }
+        };
+        group_sizes(3, 150, work).len() > 1
+    };
+    for start in [0, 100] {
+        assert!(!is_split(&|second| (start..start + 58).contains(&second)));
+        assert!(is_split(&|second| (start..start + 60).contains(&second)));
+    }
+    assert!(is_split(&|second| second % 30 != 10), "short pauses");
+    assert!(!is_split(&|second| second % 40 < 30), "long pauses");
+}
+
+#[test]
+fn group_with_many_transactions_is_not_split_by_load() {
+    let groups = |turns, linked| group_sizes(3, 90, |_, _| heavy(turns, linked)).len();
+    assert_eq!(groups(100, 9), 3);
+    assert_eq!(groups(100, 10), 1);
+    assert_eq!(groups(2, 2), 1, "reads beside transactions");
+
+    let rare = |_, partition| heavy(u32::from(partition == 1), u32::from(partition == 1));
+    assert_eq!(group_sizes(3, 90, rare).len(), 3);
+    let ended = |interval, _| heavy(100, if interval < 40 { 100 } else { 0 });
+    assert_eq!(group_sizes(3, 60, ended).len(), 1);
+    assert_eq!(group_sizes(3, 90, ended).len(), 3);
 }
 
 /// `bytes` are the sizes of the partitions from 1 on. The limit is 1,000 bytes.

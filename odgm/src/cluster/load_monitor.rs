@@ -18,6 +18,10 @@ use crate::catalog_client::Catalog;
 use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
 
+/// The unit tests of this crate run whole clusters in real time, and cannot wait for a minute before
+/// each split. They report the work of calls themselves.
+const SPEEDUP: u32 = if cfg!(test) { 10 } else { 1 };
+
 /// Takes the samples of all load that this host reports.
 pub(crate) struct LoadMonitor {
     pub(crate) me: NodeId,
@@ -41,7 +45,7 @@ impl LoadMonitor {
         let mut bytes = BTreeMap::new();
         let mut sampled = Instant::now();
         loop {
-            sleep(WORK_INTERVAL).await;
+            sleep(WORK_INTERVAL / SPEEDUP).await;
             if sampled.elapsed() >= SAMPLE_INTERVAL {
                 sampled = Instant::now();
                 for partition in self.partitions.all() {
@@ -52,7 +56,7 @@ impl LoadMonitor {
             }
             let partitions = self.partitions.all().into_iter();
             let work = partitions.map(|partition| (partition.id(), partition.take_call_work()));
-            load.record(&self.catalog.view(), &work.collect());
+            load.record(work.collect());
             if let Some(split) = self.choose_split(&load, &bytes)
                 && let Err(problem) = self.catalog.run(CatalogCommand::SplitGroup(split)).await
             {

@@ -101,6 +101,16 @@ impl Partition {
             processor_time,
             turns: turn_time.is_some().into(),
             turn_time: turn_time.unwrap_or_default(),
+            ..CallWork::default()
+        });
+    }
+
+    /// Counts commits that take effect together in this partition and in others. Groups with many
+    /// of them are not split by load.
+    pub(super) fn count_cross_partition_commits(&self, commits: usize) {
+        self.call_work.lock().add(CallWork {
+            cross_partition_commits: commits as u32,
+            ..CallWork::default()
         });
     }
 

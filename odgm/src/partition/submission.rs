@@ -255,6 +255,9 @@ impl Partition {
             if check.is_some_and(|check| check.unique_indexes != unique.sum::<usize>()) {
                 return Err(conflict());
             }
+            if commits.iter().any(|(partition, _)| *partition != self.id()) {
+                self.count_cross_partition_commits(commits.len());
+            }
             let content = Content::Commits(commits);
             let send = |intent| self.send(slot, content, bytes, permit, Some(intent));
             Ok(PendingCommit {

@@ -73,3 +73,32 @@ async fn commit_with_more_objects_than_an_entry_is_rejected_and_blocks_no_other(
     assert!(matches!(reply, CommitReply::Committed(Some(tag)) if tag.version == 1));
     odgm.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_transactions_with_several_partitions_count_against_a_split() {
+    let temp = tempfile::tempdir().unwrap();
+    let odgm = open(temp.path()).await;
+    let partitions = odgm.partitions();
+    let mut counts = [Vec::new(), Vec::new()];
+    // The load monitor takes the counts too, so a single attempt can miss them.
+    for attempt in 0..5 {
+        for (other, counts) in counts.iter_mut().enumerate() {
+            let create = |partition: usize, name| {
+                let object = format!("{name}-{attempt}-{other}");
+                let writes = vec![write("value", Some("1"))];
+                let partition = &partitions[partition];
+                commit(partition, &object, Tag::default(), Change::Merge, writes)
+            };
+            let others = vec![OtherCommit {
+                partition: partitions[other].clone(),
+                commit: create(other, "b"),
+            }];
+            let pending = partitions[0].submit_together(create(0, "a"), others).await;
+            pending.unwrap().reply().await.unwrap();
+            counts.push(partitions[0].take_call_work().cross_partition_commits);
+        }
+    }
+    let most = counts.map(|counts| counts.into_iter().max().unwrap());
+    assert_eq!(most, [0, 2]);
+    odgm.shutdown().await;
+}

@@ -61,12 +61,12 @@ print(len({group.get("leader") for group in json.load(sys.stdin)["groups"]} - {N
 
 busiest_increments() { counters=10000 processes=busiest oprc_increments Counter; }
 
-# Runs the load $2 until each of $1 hosts leads partitions, or for two minutes. $3 names the calls.
+# Runs the load $2 until each of $1 hosts leads partitions, or for eight minutes. $3 names the calls.
 spread() {
   local begin=$SECONDS
-  while [[ $(leaders) -lt $1 ]] && ((SECONDS - begin < 120)); do
-    # Each pause of the load begins the wait for a split anew.
-    seconds=20 $2 >/dev/null
+  while [[ $(leaders) -lt $1 ]] && ((SECONDS - begin < 480)); do
+    # A split needs a minute of load, with few pauses.
+    seconds=70 $2 >/dev/null
   done
   record "Time until $3 are spread over $1 hosts, in s" $((SECONDS - begin))
   record "Leaders among $1 hosts after $3" "$(leaders)"

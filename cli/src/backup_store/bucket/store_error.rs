@@ -8,6 +8,7 @@ use std::error::Error;
 use std::iter;
 
 use object_store::RetryError;
+use object_store::client::{HttpError, HttpErrorKind};
 use reqwest::StatusCode;
 
 use super::bucket_url::Provider;
@@ -16,6 +17,16 @@ use crate::failure::{Failure, innermost};
 /// The codes of S3 and Google, and of Azure.
 const MISSING_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 const WRONG_REGION: [&str; 2] = ["PermanentRedirect", "AuthorizationHeaderMalformed"];
+/// S3 reports these with the status 400: a connection was idle, or an upload was cut short.
+const INTERRUPTED_UPLOAD: [&str; 2] = ["RequestTimeout", "IncompleteBody"];
+/// Wrong credentials that S3 reports with the status 400.
+const WRONG_TOKEN: [&str; 3] = ["ExpiredToken", "InvalidToken", "TokenRefreshRequired"];
+/// The codes of Google and Azure for a file that must not be replaced or deleted.
+const RETAINED_FILE: [&str; 3] = [
+    "RetentionPolicyNotMet",
+    "BlobImmutableDueToPolicy",
+    "BlobImmutableDueToLegalHold",
+];
 const CODE_BYTES_MAX: usize = 64;
 /// `object_store` asks these for credentials if the environment has none.
 const METADATA_SERVERS: [&str; 2] = ["http://169.254.169.254", "http://metadata.google.internal"];
@@ -48,15 +59,23 @@ impl Rejection {
         }
     }
 
+    fn is_transient(&self) -> bool {
+        self.status.is_server_error()
+            || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&self.status)
+            || self.has_code(&INTERRUPTED_UPLOAD)
+    }
+
     fn hint(&self, provider: Provider) -> Option<&'static str> {
-        let is_transient = self.status.is_server_error()
-            || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&self.status);
+        let is_denied = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&self.status)
+            || self.has_code(&WRONG_TOKEN);
         if self.has_code(&MISSING_BUCKET) {
             Some("check the name of the bucket, or create it; oprc does not create buckets")
         } else if self.has_code(&WRONG_REGION) {
             Some("set AWS_REGION to the region of the bucket")
+        } else if self.has_code(&RETAINED_FILE) {
+            Some("the bucket protects this file until its retention period or legal hold ends")
         } else {
-            (!is_transient).then(|| credentials_hint(provider))
+            is_denied.then(|| credentials_hint(provider))
         }
     }
 }
@@ -67,6 +86,18 @@ pub(super) fn is_missing_file(error: &object_store::Error) -> bool {
     let rejection = failed_request(error).and_then(Rejection::of);
     matches!(error, object_store::Error::NotFound { .. })
         && !rejection.is_some_and(|rejection| rejection.has_code(&MISSING_BUCKET))
+}
+
+/// Whether another attempt can succeed: the store is overloaded or faulty, or the connection has
+/// failed. A machine without a metadata server does not get one later.
+pub(super) fn is_transient(error: &object_store::Error) -> bool {
+    let request = failed_request(error);
+    if let Some(rejection) = request.and_then(Rejection::of) {
+        return rejection.is_transient();
+    }
+    let kind = source::<HttpError>(error).map(HttpError::kind);
+    kind.is_some_and(|kind| kind != HttpErrorKind::InvalidRequest)
+        && !request.is_some_and(is_for_credentials)
 }
 
 /// The failure of `operation`, such as "cannot read FILE". `default_hint` is for errors other than
@@ -100,9 +131,14 @@ pub(super) fn failure(
 }
 
 fn failed_request(error: &object_store::Error) -> Option<&RetryError> {
+    source(error)
+}
+
+/// The first error of this type in the chain of sources.
+fn source<E: Error + 'static>(error: &object_store::Error) -> Option<&E> {
     let first: &(dyn Error + 'static) = error;
     iter::successors(Some(first), |&error| error.source())
-        .find_map(|source| source.downcast_ref::<RetryError>())
+        .find_map(|source| source.downcast_ref::<E>())
 }
 
 /// Whether the request went to a metadata server. The library shows the URL only in its message.
@@ -165,10 +201,21 @@ mod tests {
     }
 
     #[test]
-    fn overload_and_faults_of_the_store_have_no_hint() {
-        for (status, has_hint) in [(400, true), (403, true), (429, false), (503, false)] {
-            let hint = rejection(status, "Code").hint(Provider::S3);
-            assert_eq!(hint.is_some(), has_hint, "{status}");
+    fn only_a_denial_blames_the_credentials() {
+        for (status, code, is_blamed) in [
+            (400, "InvalidRequest", false),
+            (400, "ExpiredToken", true),
+            (403, "AccessDenied", true),
+            (403, "RetentionPolicyNotMet", false),
+            (429, "SlowDown", false),
+            (503, "SlowDown", false),
+        ] {
+            let hint = rejection(status, code).hint(Provider::S3);
+            assert_eq!(
+                hint == Some(credentials_hint(Provider::S3)),
+                is_blamed,
+                "{code}"
+            );
         }
     }
 

@@ -12,13 +12,13 @@
 use std::io;
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use oprc_types::id::Digest;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::Manifest;
 use super::restorable_times::{Base, SegmentName, Timeline};
-use super::store::{BackupStore, TRANSFERS_MAX};
+use super::store::{BackupStore, REQUESTS_MAX, TRANSFERS_MAX};
 use crate::failure::{Failure, Result};
 
 const SEGMENTS: &str = "archive/segments";
@@ -39,8 +39,10 @@ impl BackupStore {
     /// Lists the backups and segments. Leaves out backups that this build cannot read.
     pub(crate) async fn timeline(&self) -> Result<Timeline> {
         let mut bases = Vec::new();
-        for name in self.names().await? {
-            match self.manifest(&name).await {
+        let names = self.names().await?;
+        let mut manifests = self.manifests(&names).zip(stream::iter(names.clone()));
+        while let Some((manifest, name)) = manifests.next().await {
+            match manifest {
                 Ok(Manifest { origin, .. }) => bases.push(Base { name, origin }),
                 Err(Failure::DamagedBackup(_) | Failure::Usage(_)) => {}
                 Err(failure) => return Err(failure),
@@ -66,13 +68,25 @@ impl BackupStore {
     /// It is missing, its content has changed, or it has another cluster version.
     pub(crate) async fn segment(&self, name: &SegmentName) -> Result<Segment> {
         let file = format!("{SEGMENTS}/{name}");
-        let content = self.files.get(&file).await?;
+        let content = self.get(&file).await?;
         let segment = content.and_then(|content| parse_segment(name, &content));
         let segment = segment.ok_or_else(|| Failure::DamagedBackup(self.files.full_name(&file)))?;
         segment
             .restore_point
             .check_version(&format!("the segment {name}"))?;
         Ok(segment)
+    }
+
+    /// Reads segments in order, each like [`Self::segment`].
+    pub(crate) fn segments<'n>(
+        &self,
+        names: impl IntoIterator<Item = &'n SegmentName>,
+    ) -> impl Stream<Item = Result<Segment>> + Unpin {
+        self.read_ahead(
+            REQUESTS_MAX,
+            names.into_iter().cloned(),
+            |store, name| async move { store.segment(&name).await },
+        )
     }
 
     /// Stores entries of a segment. Returns their digest.
@@ -95,13 +109,7 @@ impl BackupStore {
     ) -> Result<()> {
         // After a step of the clock, an earlier attempt may have had the same name and files, and
         // only its response was lost.
-        if digests.is_empty()
-            || self
-                .files
-                .get(&format!("{SEGMENTS}/{segment}"))
-                .await?
-                .is_some()
-        {
+        if digests.is_empty() || self.get(&format!("{SEGMENTS}/{segment}")).await?.is_some() {
             return Ok(());
         }
         for digest in digests {
@@ -117,6 +125,17 @@ impl BackupStore {
             .await
     }
 
+    /// Reads files of entries in order, each like [`Self::entries`].
+    pub(crate) fn all_entries(
+        &self,
+        files: &[(&SegmentName, String)],
+    ) -> impl Stream<Item = Result<Bytes>> + Unpin {
+        self.read_ahead(REQUESTS_MAX, files, |store, (segment, digest)| {
+            let (segment, digest) = (SegmentName::clone(segment), digest.clone());
+            async move { store.entries(&segment, &digest).await }
+        })
+    }
+
     pub(crate) async fn put_archived_component(&self, component: Bytes) -> Result<()> {
         let file = format!("{COMPONENTS}/{}", Digest::of(&component));
         self.files.put(&file, component).await
@@ -125,6 +144,18 @@ impl BackupStore {
     /// Reads a component. Fails if it is missing or has changed.
     pub(crate) async fn archived_component(&self, digest: &str) -> Result<Bytes> {
         self.read_checked(&format!("{COMPONENTS}/"), digest).await
+    }
+
+    /// Reads components in order, each like [`Self::archived_component`].
+    pub(crate) fn archived_components<'d>(
+        &self,
+        digests: impl IntoIterator<Item = &'d String>,
+    ) -> impl Stream<Item = Result<Bytes>> + Unpin {
+        self.read_ahead(
+            TRANSFERS_MAX,
+            digests.into_iter().cloned(),
+            |store, digest| async move { store.archived_component(&digest).await },
+        )
     }
 
     /// Deletes the segments whose restore points are before a time, and their entries. Returns the
@@ -144,7 +175,7 @@ impl BackupStore {
         let delete = |name| async move { self.files.delete(&format!("{folder}/{name}")).await };
         stream::iter(&names)
             .map(Ok)
-            .try_for_each_concurrent(TRANSFERS_MAX, delete)
+            .try_for_each_concurrent(REQUESTS_MAX, delete)
             .await?;
         Ok(names.len())
     }
@@ -155,7 +186,7 @@ impl BackupStore {
         let damaged = || Failure::DamagedBackup(self.files.full_name(&file));
         // A segment must not name other files.
         let digest: Digest = digest.parse().map_err(|_| damaged())?;
-        let content = self.files.get(&file).await?;
+        let content = self.get(&file).await?;
         content
             .filter(|content| Digest::of(content) == digest)
             .ok_or_else(damaged)

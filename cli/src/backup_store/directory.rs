@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use tempfile::NamedTempFile;
 
+use super::read_ahead::ReadPosition;
+
 /// The extension of files that are being written.
 const UNFINISHED: &str = "new";
 
@@ -29,7 +31,16 @@ impl Directory {
             .await
     }
 
-    pub(super) async fn get(&self, file: &str) -> io::Result<Option<Bytes>> {
+    pub(super) async fn get(
+        &self,
+        file: &str,
+        position: &ReadPosition,
+    ) -> io::Result<Option<Bytes>> {
+        let metadata = self.with_path(file, |path| fs::metadata(path)).await;
+        let Some(metadata) = if_found(metadata)? else {
+            return Ok(None);
+        };
+        position.wait_for_room(metadata.len()).await;
         let content = self.with_path(file, |path| fs::read(path)).await;
         Ok(if_found(content)?.map(Bytes::from))
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::bucket::{Bucket, BucketUrl};
 use super::directory::Directory;
+use super::read_ahead::ReadPosition;
 use crate::failure::{Failure, Result, cannot_create, cannot_read};
 
 /// The files of one location. A file is named by its path in the location, such as `pieces/DIGEST`.
@@ -39,11 +40,11 @@ impl Files {
     }
 
     /// The content of a file; `None` if it does not exist.
-    pub(crate) async fn get(&self, file: &str) -> Result<Option<Bytes>> {
+    pub(crate) async fn get(&self, file: &str, position: &ReadPosition) -> Result<Option<Bytes>> {
         let failed = cannot_read(self.full_name(file));
         match self {
-            Self::Directory(directory) => directory.get(file).await.map_err(failed),
-            Self::Bucket(bucket) => bucket.get(file).await,
+            Self::Directory(directory) => directory.get(file, position).await.map_err(failed),
+            Self::Bucket(bucket) => bucket.get(file, position).await,
         }
     }
 

@@ -8,6 +8,7 @@ mod bucket;
 mod directory;
 mod files;
 mod manifest;
+mod read_ahead;
 mod restorable_times;
 mod store;
 mod writer;

@@ -13,12 +13,12 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, TryStreamExt as _};
 use oprc_types::id::Digest;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::files::Files;
 use super::manifest::Manifest;
+use super::read_ahead::ReadPosition;
 use crate::failure::{Failure, Result};
 
 const BACKUPS: &str = "backups";
@@ -26,17 +26,30 @@ pub(super) const PIECES: &str = "pieces";
 /// Pieces that are read or written at the same time. An object store is slow for one request, and
 /// fast for many.
 pub(crate) const TRANSFERS_MAX: usize = 8;
+/// Requests at the same time for files that are mostly small, such as those of the archive. Each
+/// needs a connection, and macOS allows a process 256 open files by default.
+pub(super) const REQUESTS_MAX: usize = 128;
 
 /// The backups of one location.
 #[derive(Clone)]
 pub(crate) struct BackupStore {
     pub(crate) files: Files,
+    /// Set by [`Self::read_ahead`] for each read that it starts.
+    pub(super) position: ReadPosition,
 }
 
 impl BackupStore {
     /// Opens a location as the command line names it. A directory is created with its first file.
     pub(crate) fn open(location: &Path) -> Result<Self> {
-        Files::open(location).map(|files| Self { files })
+        Files::open(location).map(|files| Self {
+            files,
+            position: ReadPosition::default(),
+        })
+    }
+
+    /// The content of a file; `None` if it does not exist.
+    pub(super) async fn get(&self, file: &str) -> Result<Option<Bytes>> {
+        self.files.get(file, &self.position).await
     }
 
     /// The names of all backups, oldest first. A new location has none.
@@ -83,7 +96,7 @@ impl BackupStore {
     /// The manifest of a backup.
     pub(crate) async fn manifest(&self, name: &str) -> Result<Manifest> {
         let file = format!("{BACKUPS}/{name}");
-        let digest = self.files.get(&file).await?.ok_or_else(|| {
+        let digest = self.get(&file).await?.ok_or_else(|| {
             Failure::Usage(format!(
                 "{} has no backup {name}; `oprc backup ls` shows the names",
                 self.files
@@ -94,6 +107,18 @@ impl BackupStore {
         let manifest: Manifest = serde_json::from_slice(&content).map_err(damaged)?;
         manifest.check_version(&format!("the backup {name}"))?;
         Ok(manifest)
+    }
+
+    /// Reads the manifests of backups in order, each like [`Self::manifest`].
+    pub(crate) fn manifests(
+        &self,
+        names: &[String],
+    ) -> impl Stream<Item = Result<Manifest>> + Unpin {
+        self.read_ahead(
+            TRANSFERS_MAX,
+            names.iter().cloned(),
+            |store, name| async move { store.manifest(&name).await },
+        )
     }
 
     /// Reads all pieces of a backup that are not in `intact`, and adds them to it. Fails with the
@@ -145,7 +170,7 @@ impl BackupStore {
     pub(crate) async fn read(&self, digest: &str) -> Result<Bytes> {
         let damaged = |file: &str| Failure::DamagedBackup(self.files.full_name(file));
         let file = piece_file(digest).ok_or_else(|| damaged(PIECES))?;
-        let content = self.files.get(&file).await?;
+        let content = self.get(&file).await?;
         content
             .filter(|content| Digest::of(content).to_string() == digest)
             .ok_or_else(|| damaged(&file))
@@ -157,15 +182,11 @@ impl BackupStore {
         &self,
         digests: impl IntoIterator<Item = &'d String>,
     ) -> impl Stream<Item = Result<Bytes>> + Unpin {
-        let read = |digest: &String| {
-            let store = self.clone();
-            let digest = digest.clone();
-            AbortOnDropHandle::new(tokio::spawn(async move { store.read(&digest).await }))
-        };
-        stream::iter(digests)
-            .map(read)
-            .buffered(TRANSFERS_MAX)
-            .map(|joined| joined.map_err(io::Error::from)?)
+        self.read_ahead(
+            TRANSFERS_MAX,
+            digests.into_iter().cloned(),
+            |store, digest| async move { store.read(&digest).await },
+        )
     }
 }
 

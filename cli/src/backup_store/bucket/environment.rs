@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
@@ -14,17 +14,19 @@ use reqwest::Url;
 
 use super::bucket_url::{BucketUrl, Provider};
 use super::store_error::{credentials_hint, failure};
+use super::transport::Connector;
 use crate::failure::{Failure, Result};
 
-/// By default, the library retries for three minutes.
+/// The library's retries of one request, which keep the earlier pages of a listing and the received
+/// part of a download. They reuse the signature, so `retry_timeout` must end before it expires.
 const RETRIES: RetryConfig = RetryConfig {
     backoff: BackoffConfig {
         init_backoff: Duration::from_millis(200),
         max_backoff: Duration::from_secs(2),
         base: 2.0,
     },
-    max_retries: 5,
-    retry_timeout: Duration::from_secs(10),
+    max_retries: 3,
+    retry_timeout: Duration::from_mins(3),
 };
 
 pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
@@ -39,8 +41,11 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
             })
             // Files are deleted one by one, and not every store has the request for many.
             .with_disable_bulk_delete(true)
+            // A bucket with Object Lock refuses an upload without a checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
             .with_allow_http(allows_http)
             .with_bucket_name(&url.bucket)
+            .with_http_connector(Connector)
             .with_retry(RETRIES)
             .build()
             .map(shared),
@@ -48,7 +53,10 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
             .fold(GoogleCloudStorageBuilder::new(), |builder, (key, value)| {
                 builder.with_config(key, value)
             })
+            // The library does not retry a failed part of a batch.
+            .with_disable_bulk_delete(true)
             .with_bucket_name(&url.bucket)
+            .with_http_connector(Connector)
             .with_retry(RETRIES)
             .build()
             .map(shared),
@@ -58,6 +66,7 @@ pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
             })
             .with_allow_http(allows_http)
             .with_container_name(&url.bucket)
+            .with_http_connector(Connector)
             .with_retry(RETRIES)
             .build()
             .map(shared),

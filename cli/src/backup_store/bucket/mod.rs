@@ -5,6 +5,8 @@ mod bucket_files;
 mod bucket_url;
 mod environment;
 mod store_error;
+mod transport;
+mod watchdog;
 
 pub(super) use bucket_files::Bucket;
 pub(super) use bucket_url::BucketUrl;

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use futures::{StreamExt as _, stream};
 use indicatif::HumanBytes;
 use oprc_odgm::{OdgmConfig, OdgmError, RestoredCluster};
 use oprc_types::clock::now_ms;
@@ -96,8 +97,10 @@ pub(crate) async fn run(command: BackupCommand) -> Result<()> {
 async fn list(args: &InLocation) -> Result<()> {
     let dir = BackupStore::open(&args.location)?;
     let mut rows = Vec::new();
-    for name in dir.existing_names().await? {
-        let state = match dir.manifest(&name).await {
+    let names = dir.existing_names().await?;
+    let mut manifests = dir.manifests(&names).zip(stream::iter(names.clone()));
+    while let Some((manifest, name)) = manifests.next().await {
+        let state = match manifest {
             Ok(manifest) => HumanBytes(manifest.bytes()).to_string(),
             Err(failure @ Failure::ObjectStore { .. }) => return Err(failure),
             Err(_) => "unreadable: see `oprc backup verify`".to_owned(),
@@ -142,16 +145,17 @@ async fn restore(args: RestoreArgs) -> Result<()> {
     let age = Duration::from_millis(now_ms().saturating_sub(manifest.created_at_ms));
     let cluster = RestoredCluster::begin(OdgmConfig::new(&data_dir), age).await;
     let cluster = cluster.map_err(failed)?;
-    for digest in &manifest.components {
-        let restored = oprc_host::restore_component(&data_dir, &selected.store.read(digest).await?);
+    let digests = &manifest.components;
+    let mut components = selected.store.read_all(digests).zip(stream::iter(digests));
+    while let Some((component, digest)) = components.next().await {
+        let restored = oprc_host::restore_component(&data_dir, &component?);
         restored.map_err(cannot_create(format!("component {digest}")))?;
     }
     let progress = output::step_progress("restoring", manifest.pieces().count() as u64);
-    for group in &manifest.groups {
-        selected
-            .restore_group(group, &cluster, &progress, failed)
-            .await?;
-    }
+    let groups: Vec<_> = manifest.groups.iter().collect();
+    selected
+        .restore_groups(&groups, &cluster, &progress, failed)
+        .await?;
     cluster.finish().await.map_err(failed)?;
     progress.finish_and_clear();
     output::line(&format!(

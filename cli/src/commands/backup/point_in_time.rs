@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use futures::TryStreamExt as _;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use indicatif::ProgressBar;
 use oprc_odgm::{OdgmConfig, OdgmError, ReplayedLogs, RestoredCluster};
 use oprc_types::id::GroupId;
@@ -76,10 +76,11 @@ impl SelectedBackup {
         }
         let newest = Self::open(&choice.location, None, None).await?;
         let archived = async {
-            let Some(time) = newest.end_of_archive().await? else {
+            let timeline = newest.store.timeline().await?;
+            let Some(time) = newest.end_of_archive(&timeline) else {
                 return Ok(None);
             };
-            Self::open(&choice.location, None, Some(time))
+            Self::at(newest.store.clone(), &timeline, time)
                 .await
                 .map(Some)
         };
@@ -102,7 +103,8 @@ impl SelectedBackup {
     pub(super) async fn unambiguous(choice: BackupChoice) -> Result<Self> {
         let is_chosen = choice.backup.is_some() || choice.at.is_some();
         let selected = Self::open(&choice.location, choice.backup, choice.at).await?;
-        if !is_chosen && let Some(time) = selected.end_of_archive().await? {
+        if !is_chosen && let Some(time) = selected.end_of_archive(&selected.store.timeline().await?)
+        {
             return Err(Failure::Usage(format!(
                 "the archive continues after {}, up to {time}; choose the last time at which the \
                  objects were intact with --at TIME, or the backup with `--backup latest`",
@@ -129,8 +131,13 @@ impl SelectedBackup {
             return Self::stored(store, name).await;
         };
         let timeline = timeline_from(&store, name.as_deref()).await?;
+        Self::at(store, &timeline, time).await
+    }
+
+    /// Makes a backup of the last restore point up to `time`.
+    async fn at(store: BackupStore, timeline: &Timeline, time: PastTime) -> Result<Self> {
         let Some(plan) = timeline.plan(time.0) else {
-            let ranges = restorable_times(&timeline);
+            let ranges = restorable_times(timeline);
             return Err(Failure::Usage(format!(
                 "{} cannot restore {time}; {ranges}",
                 store.files
@@ -155,10 +162,10 @@ impl SelectedBackup {
     }
 
     /// The latest time that the location can restore, if that time is after this backup.
-    async fn end_of_archive(&self) -> Result<Option<PastTime>> {
-        let newest = self.store.timeline().await?.ranges().pop();
+    fn end_of_archive(&self, timeline: &Timeline) -> Option<PastTime> {
+        let newest = timeline.ranges().pop();
         let later = newest.filter(|range| range.last_ms > self.manifest.origin.time_ms);
-        Ok(later.map(|range| PastTime(range.last_ms)))
+        later.map(|range| PastTime(range.last_ms))
     }
 
     /// Applies segments, which end with `last`, to this backup.
@@ -188,11 +195,11 @@ impl SelectedBackup {
                 });
             }
         }
-        for digest in &manifest.components {
-            store
-                .put(self.store.archived_component(digest).await?)
-                .await?;
+        let mut components = self.store.archived_components(manifest.components.iter());
+        while let Some(component) = components.try_next().await? {
+            store.put(component).await?;
         }
+        drop(components);
         Ok(Self {
             store,
             title: format!("the state of {}", PastTime(last.to_ms)),
@@ -219,44 +226,60 @@ impl SelectedBackup {
             .collect();
         let steps = self.manifest.pieces().count() + segments.len();
         let progress = output::step_progress("replaying", steps as u64);
-        for group in self
+        let remaining: Vec<&GroupState> = self
             .manifest
             .groups
             .iter()
             .filter(|group| groups.contains(&group.group))
-        {
-            self.restore_group(group, &cluster, &progress, failed)
-                .await?;
-        }
+            .collect();
+        self.restore_groups(&remaining, &cluster, &progress, failed)
+            .await?;
         let mut replayed = cluster.replay(&groups).map_err(failed)?;
-        for name in segments {
-            for digest in self.store.segment(name).await?.entries {
-                replayed
-                    .apply(self.store.entries(name, &digest).await?)
-                    .map_err(failed)?;
-            }
+        let mut files = Vec::new();
+        let mut contents = self
+            .store
+            .segments(segments.iter().copied())
+            .zip(stream::iter(segments));
+        while let Some((segment, &name)) = contents.next().await {
+            let digests = segment?.entries;
+            progress.inc_length(digests.len() as u64);
+            files.extend(digests.into_iter().map(|digest| (name, digest)));
+            progress.inc(1);
+        }
+        let mut all_entries = self.store.all_entries(&files);
+        while let Some(entries) = all_entries.try_next().await? {
+            replayed.apply(entries).map_err(failed)?;
             progress.inc(1);
         }
         progress.finish_and_clear();
         Ok(replayed)
     }
 
-    /// Gives a new cluster the state of one of this backup's groups. Each piece is a step of
+    /// Gives a new cluster the states of these groups of the backup. Each piece is a step of
     /// `progress`.
-    pub(super) async fn restore_group(
+    pub(super) async fn restore_groups(
         &self,
-        group: &GroupState,
+        groups: &[&GroupState],
         cluster: &RestoredCluster,
         progress: &ProgressBar,
         failed: impl Fn(OdgmError) -> Failure,
     ) -> Result<()> {
-        let mut state = cluster.begin_group(group.group).await.map_err(&failed)?;
-        let mut pieces = self.store.read_all(group.digests());
-        while let Some(piece) = pieces.try_next().await? {
-            state.add(piece).await.map_err(&failed)?;
-            progress.inc(1);
+        let mut all_pieces = self
+            .store
+            .read_all(groups.iter().flat_map(|group| group.digests()));
+        for group in groups {
+            let mut state = cluster.begin_group(group.group).await.map_err(&failed)?;
+            let mut pieces = all_pieces.by_ref().take(group.pieces.len());
+            while let Some(piece) = pieces.try_next().await? {
+                state.add(piece).await.map_err(&failed)?;
+                progress.inc(1);
+            }
+            state
+                .finish(group.term, group.index)
+                .await
+                .map_err(&failed)?;
         }
-        state.finish(group.term, group.index).await.map_err(failed)
+        Ok(())
     }
 
     fn failed(&self, error: OdgmError) -> Failure {
@@ -348,38 +371,56 @@ pub(super) async fn prune_archive(args: &PruneArchiveArgs) -> Result<()> {
 /// Checks all files of the archive, if there is one, and prints the result. Fails with the last
 /// damage.
 pub(super) async fn verify_archive(store: &BackupStore) -> Result<()> {
-    let segments = store.timeline().await?.segments;
-    let mut components = HashSet::new();
+    let names = store.timeline().await?.segments;
     let mut damage = None;
-    for name in &segments {
-        if let Err(failure) = verify_segment(store, name, &mut components).await {
-            if matches!(failure, Failure::ObjectStore { .. }) {
-                return Err(failure);
-            }
-            output::line(&format!("archive at {}: {failure}", PastTime(name.to_ms)))?;
-            damage = Some(failure);
+    let mut files = Vec::new();
+    // Each component with the first segment that needs it.
+    let mut components = BTreeMap::new();
+    let segments = store.segments(&names);
+    check_files(segments, &names, &mut damage, |name, segment| {
+        files.extend(segment.entries.into_iter().map(|digest| (name, digest)));
+        for digest in segment.restore_point.components {
+            components.entry(digest).or_insert(name);
         }
-    }
+    })
+    .await?;
+    let owners = files.iter().map(|(name, _)| *name);
+    check_files(store.all_entries(&files), owners, &mut damage, |_, _| ()).await?;
+    let contents = store.archived_components(components.keys());
+    check_files(
+        contents,
+        components.values().copied(),
+        &mut damage,
+        |_, _| (),
+    )
+    .await?;
     match damage {
         Some(damage) => Err(damage),
-        None if segments.is_empty() => Ok(()),
+        None if names.is_empty() => Ok(()),
         None => output::line("archive: intact"),
     }
 }
 
-/// `components` are those that were checked already.
-async fn verify_segment(
-    store: &BackupStore,
-    name: &SegmentName,
-    components: &mut HashSet<String>,
+/// Reads `files`, each of which belongs to the segment at the same position in `owners`. Passes an
+/// intact file to `receive`. Prints the damage of any other file, and keeps the last in `damage`.
+///
+/// # Errors
+/// The bucket fails, which says nothing about the archive.
+async fn check_files<'n, T>(
+    files: impl Stream<Item = Result<T>> + Unpin,
+    owners: impl IntoIterator<Item = &'n SegmentName>,
+    damage: &mut Option<Failure>,
+    mut receive: impl FnMut(&'n SegmentName, T),
 ) -> Result<()> {
-    let segment = store.segment(name).await?;
-    for digest in &segment.entries {
-        store.entries(name, digest).await?;
-    }
-    for digest in segment.restore_point.components {
-        if components.insert(digest.clone()) {
-            store.archived_component(&digest).await?;
+    let mut files = files.zip(stream::iter(owners));
+    while let Some((file, name)) = files.next().await {
+        match file {
+            Ok(content) => receive(name, content),
+            Err(failure @ Failure::ObjectStore { .. }) => return Err(failure),
+            Err(failure) => {
+                output::line(&format!("archive at {}: {failure}", PastTime(name.to_ms)))?;
+                *damage = Some(failure);
+            }
         }
     }
     Ok(())

@@ -1,13 +1,13 @@
 //! Reads the objects of a backup, for the commands that show or restore them.
 
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use oprc_odgm::{BackupObjects, ObjectPart, OdgmError};
 use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::id::{ClassId, ClassName};
 
 use super::point_in_time::SelectedBackup;
 use crate::arguments::address::Address;
-use crate::backup_store::{BackupStore, Manifest};
+use crate::backup_store::{BackupStore, GroupState, Manifest};
 use crate::failure::{Failure, Result};
 use crate::terminal::output;
 
@@ -29,13 +29,14 @@ pub(crate) async fn read_objects(
         .ok_or_else(absent)?;
     let progress = output::step_progress("reading", manifest.pieces().count() as u64);
     let mut is_found = false;
-    for group in manifest
+    let groups = manifest
         .groups
         .iter()
-        .filter(|group| group.group != CATALOG_GROUP)
-    {
+        .filter(|group| group.group != CATALOG_GROUP);
+    let mut all_pieces = store.read_all(groups.clone().flat_map(GroupState::digests));
+    for group in groups {
         let mut objects = BackupObjects::new(number, address.object.clone());
-        let mut pieces = store.read_all(group.digests());
+        let mut pieces = all_pieces.by_ref().take(group.pieces.len());
         while let Some(piece) = pieces.try_next().await? {
             let parts = objects.add(piece).map_err(failed)?;
             is_found |= !parts.is_empty();

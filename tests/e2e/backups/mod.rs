@@ -2,5 +2,8 @@
 
 mod archive;
 mod defaults;
+mod mock_bucket;
+mod providers;
 mod restore;
 mod s3;
+mod slow_bucket;

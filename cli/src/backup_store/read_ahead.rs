@@ -12,7 +12,6 @@ use futures::{Stream, StreamExt as _, stream};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::store::BackupStore;
 use crate::failure::Result;
 
 /// How many bytes are read ahead if all files have the same size. With mixed sizes, it is at most
@@ -49,43 +48,35 @@ impl ReadPosition {
     }
 }
 
-impl BackupStore {
-    /// Calls `read` for each item, for up to `concurrency` items at a time, and yields the results
-    /// in order. The reads are tasks, so they continue while the consumer works. `read` must use
-    /// the store that it is given, which limits the bytes that are read ahead.
-    pub(crate) fn read_ahead<I, T, F>(
-        &self,
-        concurrency: usize,
-        items: impl IntoIterator<Item = I>,
-        read: impl Fn(Self, I) -> F,
-    ) -> impl Stream<Item = Result<T>> + Unpin
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T>> + Send + 'static,
-    {
-        let (progress, consumed) = watch::channel(0);
-        let start = move |(index, item): (u64, I)| {
-            let consumed = consumed.clone();
-            let store = Self {
-                files: self.files.clone(),
-                position: ReadPosition(Some(InSequence { index, consumed })),
-            };
-            AbortOnDropHandle::new(tokio::spawn(read(store, item)))
-        };
-        stream::iter((0_u64..).zip(items))
-            .map(start)
-            .buffered(concurrency)
-            .map(move |joined| {
-                progress.send_modify(|consumed| *consumed += 1);
-                joined.map_err(io::Error::from)?
-            })
-    }
+/// Calls `read` for each item, for up to `concurrency` items at a time, and yields the results in
+/// order. The reads are tasks, so they continue while the consumer works.
+pub(super) fn read_in_order<I, T, F>(
+    concurrency: usize,
+    items: impl IntoIterator<Item = I>,
+    read: impl Fn(ReadPosition, I) -> F,
+) -> impl Stream<Item = Result<T>> + Unpin
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T>> + Send + 'static,
+{
+    let (progress, consumed) = watch::channel(0);
+    let start = move |(index, item): (u64, I)| {
+        let consumed = consumed.clone();
+        let position = ReadPosition(Some(InSequence { index, consumed }));
+        AbortOnDropHandle::new(tokio::spawn(read(position, item)))
+    };
+    stream::iter((0_u64..).zip(items))
+        .map(start)
+        .buffered(concurrency)
+        .map(move |joined| {
+            progress.send_modify(|consumed| *consumed += 1);
+            joined.map_err(io::Error::from)?
+        })
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::path::Path;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
@@ -96,13 +87,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn small_files_fill_the_window_and_large_files_wait_for_the_consumer() {
-        let store = BackupStore::open(Path::new("unused")).unwrap();
         for (bytes, ahead) in [(1, 99), (READ_AHEAD_BYTES / 4, 5), (u64::MAX, 1)] {
             let loaded = Arc::new(AtomicUsize::new(0));
-            let mut files = store.read_ahead(100, 0..300, |store, number: usize| {
+            let mut files = read_in_order(100, 0..300, |position, number: usize| {
                 let loaded = Arc::clone(&loaded);
                 async move {
-                    store.position.wait_for_room(bytes).await;
+                    position.wait_for_room(bytes).await;
                     loaded.fetch_add(1, Ordering::Relaxed);
                     Ok(number)
                 }

@@ -9,6 +9,7 @@
 //! them, and damage is always noticed.
 
 use std::collections::HashSet;
+use std::future::Future;
 use std::io;
 use std::path::Path;
 
@@ -18,7 +19,7 @@ use oprc_types::id::Digest;
 
 use super::files::Files;
 use super::manifest::Manifest;
-use super::read_ahead::ReadPosition;
+use super::read_ahead::{ReadPosition, read_in_order};
 use crate::failure::{Failure, Result};
 
 const BACKUPS: &str = "backups";
@@ -35,7 +36,7 @@ pub(super) const REQUESTS_MAX: usize = 128;
 pub(crate) struct BackupStore {
     pub(crate) files: Files,
     /// Set by [`Self::read_ahead`] for each read that it starts.
-    pub(super) position: ReadPosition,
+    position: ReadPosition,
 }
 
 impl BackupStore {
@@ -50,6 +51,24 @@ impl BackupStore {
     /// The content of a file; `None` if it does not exist.
     pub(super) async fn get(&self, file: &str) -> Result<Option<Bytes>> {
         self.files.get(file, &self.position).await
+    }
+
+    /// Like [`read_in_order`]. `read` must use the store that it is given, which limits the bytes
+    /// that are read ahead.
+    pub(super) fn read_ahead<I, T, F>(
+        &self,
+        concurrency: usize,
+        items: impl IntoIterator<Item = I>,
+        read: impl Fn(Self, I) -> F,
+    ) -> impl Stream<Item = Result<T>> + Unpin
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        read_in_order(concurrency, items, move |position, item| {
+            let files = self.files.clone();
+            read(Self { files, position }, item)
+        })
     }
 
     /// The names of all backups, oldest first. A new location has none.

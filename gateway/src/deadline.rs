@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use oprc_types::handover::HANDOVER_WAIT_MS_MAX;
 use oprc_types::limits::{DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX};
 use tokio::time::Instant;
 
@@ -58,16 +57,6 @@ impl Deadline {
             .hint(format!(
                 "send a whole number from 1 to {DEADLINE_MS_MAX}, or omit the header"
             ))),
-        }
-    }
-
-    /// How much a handover of the call's partition may postpone the deadline. A deadline that the
-    /// client has set stays as it is.
-    pub(crate) fn extension(self) -> Duration {
-        if self.is_explicit {
-            Duration::ZERO
-        } else {
-            Duration::from_millis(HANDOVER_WAIT_MS_MAX)
         }
     }
 

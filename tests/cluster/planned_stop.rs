@@ -2,6 +2,7 @@
 //! another system is sent twice.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_tests::{Call, Class, Cluster, HttpOrigin, Party, Plan, Reply, eventually, guests, run};
 use serde_json::json;
@@ -185,5 +186,38 @@ fn overlapping_calls_wait_for_the_next_leader_and_short_ones_continue() {
         assert!(cluster.ended(Party::Host(leader)).await.success());
         long.origin.release(&third);
         long.assert_posted_once(held_back.await.unwrap(), &third);
+    });
+}
+
+/// The caller's timeout ends while its call, which was held back, waits for the POST.
+#[test]
+#[ignore = "slow"]
+fn call_that_was_held_back_finishes_after_its_caller_has_given_up() {
+    run(async {
+        let cluster = Plan::of(3).start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let long = Payments::deploy(&cluster, 60_000).await;
+        let [first, second, third] = ["a", "b", "c"].map(|it| format!("/until-released/{it}"));
+        let within = |path: &str, ms: u64| long.method(path).header("x-request-timeout-ms", ms);
+
+        let leader = long.leader(&cluster).await;
+        let reply = long.begin(long.method(&first), &first).await;
+        begin_stop(&cluster, leader).await;
+        long.assert_others_pay("waiting").await;
+        let overlapping = long.begin(within(&second, 20_000), &second).await;
+        long.origin.release(&first);
+        long.assert_posted_once(reply.await.unwrap(), &first);
+        tokio::time::sleep(Duration::from_secs(1)).await; // the group closes
+
+        let call = within(&third, 22_000).header("idempotency-key", "third");
+        let impatient = tokio::spawn(call.clone().send());
+        tokio::time::sleep(Duration::from_secs(10)).await; // the time that the call loses
+        assert!(long.origin.received(&third).is_empty());
+        long.origin.release(&second);
+        long.assert_posted_once(overlapping.await.unwrap(), &second);
+
+        impatient.await.unwrap().expect(504);
+        long.origin.release(&third);
+        long.assert_posted_once(call.send().await, &third);
     });
 }

@@ -3,11 +3,16 @@
 //! process at once.
 
 use std::future::Future;
+use std::time::Duration;
 
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::signals::Signals;
 use crate::failure::{Failure, Result};
+
+/// A stop that takes longer explains itself in the log.
+const QUIET_TIME: Duration = Duration::from_secs(2);
 
 /// Serves until a signal arrives, the caller cancels `stop` or the server fails, then drains and
 /// closes. `stop` is cancelled when draining begins. `failed` gives the reason of a failure.
@@ -36,8 +41,18 @@ pub(super) async fn serve(
         }
         close.await;
     };
+    let second_signal = async {
+        tokio::select! {
+            signal = signals.next() => return signal,
+            () = sleep(QUIET_TIME) => {}
+        }
+        tracing::warn!(
+            "waiting for the running calls to finish; a second signal stops at once, and the interrupted calls may repeat their HTTP requests"
+        );
+        signals.next().await
+    };
     tokio::select! {
         () = drain => result,
-        signal = signals.next() => Err(Failure::Stopped(format!("stopped without draining by a second {signal}"))),
+        signal = second_signal => Err(Failure::Stopped(format!("stopped without draining by a second {signal}"))),
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::node::mesh_node::{CatalogSource, MeshNode};
+use crate::node::mesh_node::{CatalogSource, MeshNode, deadline_passed};
 use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
 use crate::node::worker_directory::{WORKER_TOKENS, WorkerDirectory};
@@ -26,6 +26,7 @@ use crate::transport::flow_control::QueueLoad;
 use crate::transport::key_expressions::{Route, alive_key};
 use crate::transport::session::MeshSession;
 use crate::transport::traffic_class::TrafficClass;
+use oprc_telemetry::trace::in_current_span;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, NodeId, ObjectId};
@@ -198,6 +199,24 @@ impl Mesh {
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
         self.node
             .call(node, self.directory().detour(node), op, deadline)
+    }
+
+    /// Like [`Self::call`], but waits only until `wait_until`. The operation is not cancelled, and
+    /// may run until `deadline`.
+    pub(crate) fn call_detached(
+        &self,
+        node: NodeId,
+        op: Op,
+        deadline: Instant,
+        wait_until: Instant,
+    ) -> BoxFuture<'static, Result<Answer, Problem>> {
+        let mesh = self.clone();
+        let call = async move { mesh.call(node, op, deadline).await };
+        let call = self.node.calls.spawn(in_current_span(call));
+        Box::pin(async move {
+            let ended = tokio::time::timeout_at(wait_until, call).await;
+            (ended.ok().and_then(Result::ok)).unwrap_or_else(|| Err(deadline_passed()))
+        })
     }
 
     /// Like [`Self::call`], but returns the answer in the type that the operation names.

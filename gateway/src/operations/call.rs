@@ -337,10 +337,10 @@ impl InvocationRequest<'_> {
             self.check_key()?;
             let _permit = payer.admit_call(class).await?;
             let deadline = self.context.call_deadline(class);
-            let extension = self.context.deadline.extension();
+            let is_patient = !self.context.deadline.is_explicit;
             let answer = state
                 .cluster
-                .call_with_extension(target, deadline, extension, request)
+                .call_patiently(target, deadline, is_patient, request)
                 .await;
             let answer = answer.inspect_err(|problem| {
                 if problem.is_shed {

@@ -29,7 +29,7 @@ use oprc_wasm::journal::Journal;
 use oprc_wasm::{CallContext, is_slow_request};
 use parking_lot::Mutex;
 use prost::Message as _;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
 use super::lock_record::LockRecord;
@@ -229,6 +229,12 @@ impl DurableTurn {
         can_yield: bool,
         until: Instant,
     ) -> Result<(), Problem> {
+        if let Some(handover) = &self.handover {
+            // The executor drops the run, so that the guest does not take this for a failure.
+            handover.interrupt();
+            sleep_until(until).await;
+            return Err(handover.refusal());
+        }
         let mut changes = self.changes.lock().await;
         self.journal.before_effect(until).await?;
 
@@ -397,9 +403,6 @@ impl DurableTurn {
     ) -> Result<CommitReply, Problem> {
         let mut commit = self.fences.clone();
         if let LockChange::Begin(_) = change {
-            if let Some(handover) = &self.handover {
-                return Err(handover.refusal());
-            }
             // A turn that another method waits for is always admitted, because that one can only
             // finish after it.
             let callers = &self.record.invoke.chain;

@@ -90,7 +90,8 @@ async fn run_once(
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call }).into();
     let attempt = pin!(guests.attempt(class, call, context, run, |_| false));
-    let (result, mut run) = Handover::interrupt(handover, attempt).await?;
+    let ended = Handover::drive(handover, attempt).await;
+    let (result, mut run) = ended.map_err(|handover| handover.refusal())?;
     *session = std::mem::take(&mut run.external.session);
     let needs_turn = run.has_initialized && result.is_ok() && !only_authorizes;
     let mut outcome = if needs_turn {

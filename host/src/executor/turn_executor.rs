@@ -303,7 +303,14 @@ impl TurnExecutor {
             let outcome = {
                 let run = pin!(self.run_body(request, body, snapshot, turn.has_effects));
                 let run = pin!(ticket.run_for(request.client(), run));
-                Handover::interrupt(handover, pin!(calling_turn.run(run))).await?
+                Handover::drive(handover, pin!(calling_turn.run(run))).await
+            };
+            let outcome = match outcome {
+                Ok(outcome) => outcome,
+                Err(handover) => {
+                    ticket.release_turn(); // an awaited call may need the object
+                    return Err(Box::pin(handover.hold_back(request.deadline)).await);
+                }
             };
             if outcome.as_ref().is_none_or(RunOutcome::has_effects) {
                 turn.has_effects = true;

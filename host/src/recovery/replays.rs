@@ -408,9 +408,11 @@ impl<'a> StoredTurn<'a> {
         let request = TurnRequest::method(&key.name, &key.object, call);
 
         let mut snapshot = self.snapshot(&class.class)?;
-        // A replay also runs if a handover does not wait for it, because awaited calls may need
-        // its object.
-        snapshot.admit(request.deadline, true);
+        // A replay has its lock already, so nothing would stop its effects during a handover.
+        let wall = Duration::from_millis(settings.limits.wall_ms);
+        if let Some(handover) = snapshot.admit(Instant::now() + wall, true) {
+            return Err(handover.refusal());
+        }
         // A replay must see the fields that the first run saw, also if they have expired since.
         snapshot.start_ms = journal.start_ms(snapshot.start_ms);
         let state = TurnState::Replaying {

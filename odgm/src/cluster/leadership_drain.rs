@@ -76,7 +76,7 @@ async fn transfer(
         group.disable_elections();
         finish_calls(group).await
     } else {
-        let tasks = timeout(UNHEALTHY_WAIT_MAX, group.running_tasks.finish_tasks());
+        let tasks = timeout(UNHEALTHY_WAIT_MAX, group.running_calls.finish_tasks());
         tokio::select! {
             biased;
             _ = while_calls_succeed(group, tasks) => None,
@@ -138,13 +138,13 @@ async fn wait_until_healthy(group: &Group) {
 /// Lets the running calls of a group finish before a planned handover. Returns `None` if this host
 /// can no longer serve them.
 pub(super) async fn finish_calls(group: &Group) -> Option<ClosedGroup> {
-    while_calls_succeed(group, group.running_tasks.finish()).await
+    while_calls_succeed(group, group.running_calls.finish()).await
 }
 
 /// Ends the calls of the groups that no other host has taken over, before this host stops.
 pub(crate) async fn stop_calls(led: Vec<LedGroup>) {
     let groups = led.iter().map(|led| &led.group);
-    join_all(groups.map(|group| while_calls_succeed(group, group.running_tasks.stop()))).await;
+    join_all(groups.map(|group| while_calls_succeed(group, group.running_calls.stop()))).await;
 }
 
 /// Awaits `wait` as long as this host can serve the calls of a group. Calls that cannot commit, for

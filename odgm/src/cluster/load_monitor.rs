@@ -119,7 +119,7 @@ impl LoadMonitor {
         if self
             .partitions
             .group(split.group)?
-            .running_tasks
+            .running_calls
             .defer_move()
         {
             return None;

@@ -298,7 +298,7 @@ impl Odgm {
             total = total.plus(depths);
         }
         let groups = self.partitions.groups().into_iter();
-        let tasks: usize = groups.map(|group| group.running_tasks.task_count()).sum();
+        let tasks: usize = groups.map(|group| group.running_calls.task_count()).sum();
         encoder.gauge(
             "oprc_odgm_running_tasks",
             "Tasks that run on this host.",

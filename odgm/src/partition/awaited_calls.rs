@@ -16,12 +16,12 @@ impl Partition {
         deadline: Instant,
         is_nested: bool,
     ) -> Result<AwaitedCall, Handover> {
-        self.raft().running_tasks.register_call(deadline, is_nested)
+        self.raft().running_calls.register_call(deadline, is_nested)
     }
 
     /// Waits until a task may start, which it may not at the end of a handover. A later handover
     /// waits for the task as long as for the longest call.
     pub async fn admit_task(&self) -> AwaitedCall {
-        self.raft().running_tasks.admit_task().await
+        self.raft().running_calls.admit_task().await
     }
 }

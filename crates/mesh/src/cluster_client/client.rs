@@ -64,19 +64,19 @@ impl ClusterClient {
         deadline: Instant,
         request: impl Fn(&CatalogView) -> ClusterRequest,
     ) -> impl Future<Output = Result<Answer, Problem>> {
-        self.call_with_extension(target, deadline, Duration::ZERO, request)
+        self.call_patiently(target, deadline, false, request)
     }
 
-    /// As [`Self::call`]. The time for which a leader [holds the operation back](Problem::handover)
-    /// postpones the deadline, by up to `extension`.
+    /// As [`Self::call`]. If the caller `is_patient`, the time for which a leader [holds the
+    /// operation back](Problem::handover) postpones the deadline.
     ///
     /// # Errors
     /// Those of [`Self::call`].
-    pub async fn call_with_extension(
+    pub async fn call_patiently(
         &self,
         target: Target<'_>,
         deadline: Instant,
-        extension: Duration,
+        is_patient: bool,
         request: impl Fn(&CatalogView) -> ClusterRequest,
     ) -> Result<Answer, Problem> {
         let offset = if target.has_many_hosts() {
@@ -87,7 +87,7 @@ impl ClusterClient {
         let mut attempts = Attempts::with_offset(&self.mesh, offset);
         let mut retries = RetryState::new(deadline)
             .single_host(matches!(target, Target::Node(_)))
-            .extension(extension);
+            .patient(is_patient);
         let mut refreshed = false;
         let mut redirect = None;
         loop {
@@ -123,7 +123,11 @@ impl ClusterClient {
                     return Err(retries.final_problem(deadline_passed()));
                 }
                 Route::Host { node, partition } => {
-                    let response = self.mesh.call(node, op, deadline);
+                    let response = if retries.was_held_back() && idempotency != Idempotency::Safe {
+                        (self.mesh).call_detached(node, op, retries.run_deadline(), deadline)
+                    } else {
+                        self.mesh.call(node, op, deadline)
+                    };
                     let current = || self.current_candidates(target, partition);
                     let result = attempts.wait(node, idempotency, current, response).await;
                     if let Some(partition) = partition

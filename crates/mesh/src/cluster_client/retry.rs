@@ -8,7 +8,7 @@
 //! the operation in between.
 //!
 //! A leader that hands its partition over can hold a call back for longer. That is no search for a
-//! host, and it need not count against the deadline: see [`RetryState::extension`].
+//! host, and the call gets the lost time back for its run: see [`RetryState::record_handover`].
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use oprc_types::Backoff;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::handover::HANDOVER_WAIT_MS_MAX;
 use oprc_types::id::NodeId;
 
 /// The pauses between attempts.
@@ -66,10 +67,13 @@ pub(super) enum RetryDecision {
 
 /// The failed attempts of one call.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct RetryState {
     deadline: Instant,
-    /// How much a handover may still postpone the deadline.
-    extension: Duration,
+    /// The time that handovers have cost the call.
+    lost: Duration,
+    /// The caller waits beyond `deadline` for the `lost` time.
+    is_patient: bool,
     /// No other host can serve the operation: it depends on what this host received before.
     single_host: bool,
     failures: u32,
@@ -87,7 +91,8 @@ impl RetryState {
     pub(super) fn new(deadline: Instant) -> Self {
         Self {
             deadline,
-            extension: Duration::ZERO,
+            lost: Duration::ZERO,
+            is_patient: false,
             single_host: false,
             failures: 0,
             first_failure: None,
@@ -106,29 +111,42 @@ impl RetryState {
         }
     }
 
-    /// Lets the time that the call loses to handovers postpone its deadline, by up to `extension`.
+    /// Sets whether the time that the call loses to handovers postpones the caller's deadline.
     #[must_use]
-    pub(super) fn extension(self, extension: Duration) -> Self {
-        Self { extension, ..self }
+    pub(super) fn patient(self, is_patient: bool) -> Self {
+        Self { is_patient, ..self }
     }
 
+    /// Until when the caller waits.
     pub(super) fn deadline(&self) -> Instant {
-        self.deadline
+        if self.is_patient {
+            self.run_deadline()
+        } else {
+            self.deadline
+        }
+    }
+
+    /// Until when the host may run the call. A run that got only the rest of its time could be cut
+    /// while it waits for a POST, and its replay would send that POST again.
+    pub(super) fn run_deadline(&self) -> Instant {
+        self.deadline + self.lost
+    }
+
+    pub(super) fn was_held_back(&self) -> bool {
+        !self.lost.is_zero()
     }
 
     /// Records that a leader has held an attempt back after `duration`; call it before
     /// [`Self::record_failure`].
     ///
-    /// The deadline stays if an earlier attempt may have run, because the host keeps the outcome of
+    /// The time is not given back if an earlier attempt may have run, because the host keeps the outcome of
     /// that attempt only for the original deadline.
     pub(super) fn record_handover(&mut self, problem: &Problem, duration: Duration) {
         self.failures = 0;
         self.first_failure = None;
         if !self.may_have_run {
-            let lost = duration + Duration::from_millis(problem.retry_after_ms);
-            let granted = lost.min(self.extension);
-            self.extension = self.extension.saturating_sub(granted);
-            self.deadline += granted;
+            let lost = self.lost + duration + Duration::from_millis(problem.retry_after_ms);
+            self.lost = lost.min(Duration::from_millis(HANDOVER_WAIT_MS_MAX));
         }
     }
 
@@ -186,7 +204,7 @@ impl RetryState {
             found_follower: self.found_follower,
             earlier_failures: self.failures,
             since_first_failure: now - *self.first_failure.get_or_insert(now),
-            time_left: self.deadline.saturating_duration_since(now),
+            time_left: self.deadline().saturating_duration_since(now),
         };
         self.failures = self.failures.saturating_add(1);
         decide(attempt, error)

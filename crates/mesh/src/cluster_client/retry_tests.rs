@@ -332,9 +332,9 @@ fn host_that_fails_slowly_does_not_prolong_the_search_twice() {
     assert_eq!(is_retried, [true, true, false]);
 }
 
-/// Lets a leader hold a call back for `seconds`. Returns the time that the call has left, or `None`
-/// if it has failed.
-async fn held_back(mut retries: RetryState, seconds: u64) -> Option<Duration> {
+/// Lets a leader hold a call back for `seconds`. Returns the seconds that the caller and the run
+/// have left, or `None` if the call has failed.
+async fn held_back(mut retries: RetryState, seconds: u64) -> Option<[u64; 2]> {
     for _ in 0..seconds {
         let problem = Problem::handover(Duration::from_secs(1));
         retries.record_handover(&problem, Duration::ZERO);
@@ -344,20 +344,19 @@ async fn held_back(mut retries: RetryState, seconds: u64) -> Option<Duration> {
             RetryDecision::Fail(_) => return None,
         }
     }
-    Some(retries.deadline() - Instant::now())
+    Some([retries.deadline(), retries.run_deadline()].map(|it| (it - Instant::now()).as_secs()))
 }
 
 #[tokio::test(start_paused = true)]
-async fn handover_postpones_only_an_extensible_deadline_of_a_call_that_has_not_run() {
-    let seconds = Duration::from_secs;
-    let fixed = || RetryState::new(Instant::now() + seconds(10));
-    let extensible = || fixed().extension(seconds(30));
-    assert_eq!(held_back(fixed(), 8).await, Some(seconds(2)));
+async fn call_that_has_not_run_gets_the_time_of_a_handover_back() {
+    let fixed = || RetryState::new(Instant::now() + Duration::from_secs(10));
+    let patient = || fixed().patient(true);
+    assert_eq!(held_back(fixed(), 8).await, Some([2, 10]));
     assert_eq!(held_back(fixed(), 20).await, None);
-    assert_eq!(held_back(extensible(), 20).await, Some(seconds(10)));
-    assert_eq!(held_back(extensible(), 50).await, None);
+    assert_eq!(held_back(patient(), 20).await, Some([10, 10]));
+    assert_eq!(held_back(patient(), 80).await, None);
 
-    let mut uncertain = extensible();
+    let mut uncertain = patient();
     let lost = Problem::new(Code::Unavailable, "lost").with_execution(Execution::Unknown);
     uncertain.record_failure(
         AttemptError::Failed(NodeId(1), lost),

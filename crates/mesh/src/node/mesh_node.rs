@@ -40,7 +40,7 @@ pub(crate) struct MeshNode {
     /// `None` for a process without a network connection.
     pub(crate) session: Option<Connection>,
     pub(crate) tasks: TaskTracker,
-    /// Counts the requests of other processes that run a call.
+    /// Counts the requests of other processes that run a call, and the detached calls of this one.
     pub(crate) calls: TaskTracker,
     /// Cancelled when the process leaves the mesh.
     pub(crate) shutdown: CancellationToken,

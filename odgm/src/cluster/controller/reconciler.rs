@@ -195,7 +195,7 @@ impl Reconciler {
                     if let Some(leader) = preferred
                         && group.may_lead(leader)
                         && !group.rpc().health().is_on_probation(leader)
-                        && !group.running_tasks.defer_move()
+                        && !group.running_calls.defer_move()
                     {
                         self.start(group, MembershipStep::Transfer(leader), info);
                     }
@@ -374,10 +374,12 @@ fn is_reached(desired: &DesiredState, observed: &ObservedState) -> bool {
 /// Lets the calls of a group finish, transfers its leadership, and waits until this host no longer
 /// leads it.
 async fn transfer_leadership(group: &Group, to: u64) -> StepResult {
-    let waits = !group.running_tasks.is_empty();
+    let waits = !group.running_calls.is_empty();
+    let severity = group.severity_of(to);
     let _closed = finish_calls(group).await;
-    if waits && !group.responsive_progress().contains_key(&to) {
-        return Err(format!("host {} no longer replies", NodeId(to)).into());
+    let is_worse = group.severity_of(to) > severity;
+    if waits && (is_worse || !group.responsive_progress().contains_key(&to)) {
+        return Err(format!("host {} can no longer take over", NodeId(to)).into());
     }
     group.transfer_leadership(to).await?;
     let ended = timeout(TRANSFER, wait_until_not_leading(group)).await;

@@ -65,7 +65,7 @@ pub(crate) struct Group {
     verifier: Arc<ReplicaVerifier>,
     conflicts: Arc<ConflictTable>,
     partitions: watch::Receiver<StatesByPartition>,
-    pub(crate) running_tasks: RunningCalls,
+    pub(crate) running_calls: RunningCalls,
     _tasks: DropGuard,
 }
 
@@ -206,7 +206,7 @@ impl Group {
             verifier,
             conflicts,
             partitions,
-            running_tasks: RunningCalls::default(),
+            running_calls: RunningCalls::default(),
             _tasks: tasks.drop_guard(),
         })
     }

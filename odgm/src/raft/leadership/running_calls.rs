@@ -12,9 +12,9 @@
 //! The waiting phase keeps one long call from stopping the other objects of its group. The closed
 //! phase ends the handover of a group whose calls always overlap.
 //!
-//! A call that is not awaited still runs, so reads and plain writes continue in all phases. But it
-//! must have no effect outside its object, and the transfer interrupts it. Its caller then gets
-//! [`Handover::refusal`], and sends the call again. A new task waits while the group is closed.
+//! A call that is not awaited still runs, so reads and plain writes continue in all phases. But its
+//! first effect outside its object interrupts it, and so does the transfer. Its caller then gets a
+//! [`Problem::handover`], and sends the call again. A new task waits while the group is closed.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use oprc_types::error::Problem;
 use oprc_types::handover::HANDOVER_WAIT_MS_MAX;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// How long one phase waits. Only tasks can run for longer.
@@ -37,6 +37,9 @@ const TASK_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest and the longest pause of a refused call.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+/// How long an interrupted call waits for the transfer before it runs again. The handover may have
+/// been abandoned.
+const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long tasks defer a move that only balances the load. It is their default time limit.
 const DEFERRAL_MAX: Duration = Duration::from_mins(15);
 
@@ -78,6 +81,8 @@ pub struct Handover {
     closed_at: Instant,
     /// Cancelled when the transfer begins.
     transfer: CancellationToken,
+    /// Interrupts the run of the call. It is a child of `transfer`.
+    interruption: CancellationToken,
 }
 
 /// Keeps a group closed until it is dropped. Concurrent handovers of a group share the closure.
@@ -98,9 +103,10 @@ impl RunningCalls {
         let mut state = self.state.lock();
         // No other host will serve a nested call, so its caller could not finish without it.
         if let Some(stop) = state.stop.as_ref().filter(|_| !is_nested) {
-            return Err(stop.clone());
+            return Err(stop.for_call());
         }
-        // This rule admits the nested calls of awaited calls, because their deadlines are earlier.
+        // This rule admits the nested calls of the awaited calls of this group, because their
+        // deadlines are earlier.
         if let Some(closure) = state.closure.upgrade()
             && !state.calls.values().any(|it| it.deadline >= Some(deadline))
         {
@@ -109,7 +115,7 @@ impl RunningCalls {
             return Err(if is_late {
                 Handover::new()
             } else {
-                Handover::clone(&closure)
+                closure.for_call()
             });
         }
         Ok(self.add(&mut state, Some(deadline), false))
@@ -153,7 +159,7 @@ impl RunningCalls {
     /// Lets the running calls finish, and closes the group for a transfer of its leadership. Takes
     /// up to twice [`PHASE_MAX`].
     pub(crate) async fn finish(&self) -> ClosedGroup {
-        let first_new = self.state.lock().next_number;
+        let first_new = self.state.lock().begin_handover();
         self.wait_for(|number, _| number < first_new).await;
 
         let closure = self.close();
@@ -178,7 +184,7 @@ impl RunningCalls {
     /// Waits for the tasks that run now, and leaves the group open. This is for an unhealthy
     /// leader, whose calls may be stalled.
     pub(crate) async fn finish_tasks(&self) {
-        let first_new = self.state.lock().next_number;
+        let first_new = self.state.lock().begin_handover();
         self.wait_for(|number, call| call.is_task && number < first_new)
             .await;
     }
@@ -223,6 +229,15 @@ impl RunningCalls {
 }
 
 impl State {
+    /// Lets each task have a whole phase, even if an abandoned handover has waited for it before.
+    /// Returns the number of the next call.
+    fn begin_handover(&mut self) -> u64 {
+        for task in self.calls.values_mut().filter(|call| call.is_task) {
+            task.deadline = None;
+        }
+        self.next_number
+    }
+
     fn task_count(&self) -> usize {
         self.calls.values().filter(|call| call.is_task).count()
     }
@@ -239,6 +254,14 @@ impl Handover {
         Self {
             closed_at: Instant::now(),
             transfer: CancellationToken::new(),
+            interruption: CancellationToken::new(),
+        }
+    }
+
+    fn for_call(&self) -> Self {
+        Self {
+            interruption: self.transfer.child_token(),
+            ..self.clone()
         }
     }
 
@@ -248,20 +271,37 @@ impl Handover {
         Problem::handover((self.closed_at.elapsed() / 4).clamp(RETRY_MIN, RETRY_MAX))
     }
 
-    /// Drives the `run` of a call, which has proposed no commit. With a `handover`, the transfer
-    /// ends the wait.
+    /// Interrupts the run of the call, because it is about to have an effect.
+    pub fn interrupt(&self) {
+        self.interruption.cancel();
+    }
+
+    /// Drives the `run` of a call, which has proposed no commit.
     ///
     /// # Errors
-    /// [`Self::refusal`]. The caller must drop the run.
-    pub async fn interrupt<F: Future>(
+    /// The `handover`, if it has interrupted the run. The caller must drop the run.
+    pub async fn drive<F: Future>(
         handover: Option<Self>,
         run: Pin<&mut F>,
-    ) -> Result<F::Output, Problem> {
+    ) -> Result<F::Output, Self> {
         let Some(handover) = handover else {
             return Ok(run.await);
         };
-        let output = Box::pin(handover.transfer.run_until_cancelled(run)).await;
-        output.ok_or_else(|| Problem::handover(RETRY_MIN))
+        let output = Box::pin(handover.interruption.run_until_cancelled(run)).await;
+        output.ok_or(handover)
+    }
+
+    /// Waits for the transfer, so that an interrupted call is seldom interrupted again. Then returns
+    /// the error of the call, well before its `deadline`.
+    pub async fn hold_back(self, deadline: Instant) -> Problem {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let wait = self
+            .closed_at
+            .elapsed()
+            .min(TRANSFER_WAIT_MAX)
+            .min(left / 2);
+        let _ = timeout(wait, self.transfer.cancelled()).await; // either way the call is refused
+        Problem::handover(RETRY_MIN)
     }
 }
 

@@ -50,20 +50,26 @@ async fn overlapping_calls_close_the_group_to_calls_that_would_prolong_the_wait(
     assert!(handover.refusal().is_handover());
     assert!(calls.admit_task().now_or_never().is_none());
     let run = pin!(pending::<()>());
-    let mut unawaited = pin!(Handover::interrupt(Some(handover), run));
+    let mut unawaited = pin!(Handover::drive(Some(handover), run));
     assert!(still_waits(&mut unawaited).await);
 
     drop(second);
     assert!(still_waits(&mut finish).await, "the short call is awaited");
     drop(short);
     let _closed = timeout(SECOND, finish).await.unwrap();
-    assert!(unawaited.await.unwrap_err().is_handover());
+    let refusal = unawaited
+        .await
+        .unwrap_err()
+        .hold_back(Instant::now() + PHASE_MAX);
+    assert!(refusal.now_or_never().unwrap().is_handover());
 }
 
 #[tokio::test(start_paused = true)]
 async fn endless_task_is_awaited_for_one_phase() {
     let calls = RunningCalls::default();
     let _task = calls.admit_task().await;
+    assert!(still_waits(calls.finish()).await, "an abandoned handover");
+    tokio::time::advance(PHASE_MAX * 2).await;
     let mut finish = pin!(calls.finish());
     let almost = PHASE_MAX.checked_sub(SECOND).unwrap();
     assert!(timeout(almost, &mut finish).await.is_err());

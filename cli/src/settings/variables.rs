@@ -39,6 +39,15 @@ const READ_PREFIXES: [&str; 7] = [
 ];
 /// The other variables that they read.
 const READ_NAMES: [&str; 4] = ["DOCKER_CONFIG", "HOME", "RUST_LOG", "TMPDIR"];
+/// The prefixes of the settings that protect a server. An empty variable stays, so that its value is
+/// checked: a deployment that has lost a value must not start without that protection.
+const PROTECTING_PREFIXES: [&str; 5] = [
+    "OPRC_AUTH",
+    "OPRC_JWT_",
+    "OPRC_MESH_SECRET",
+    "OPRC_SECRETS_",
+    "OPRC_TLS_",
+];
 
 /// Returns the names of the settings among `variables` that are empty. `main` removes them from the
 /// environment, because Compose files, charts and CI systems pass an empty variable for a value
@@ -50,7 +59,10 @@ pub(crate) fn empty_settings(variables: impl Iterator<Item = (OsString, OsString
     };
     let empty = variables.filter(|(_, value)| value.is_empty());
     let names = empty.filter_map(|(name, _)| name.into_string().ok());
-    names.filter(is_read).collect()
+    let protects = |name: &String| PROTECTING_PREFIXES.iter().any(|it| name.starts_with(it));
+    names
+        .filter(|name| is_read(name) && !protects(name))
+        .collect()
 }
 
 /// Returns a warning for each of `names` that begins with `OPRC_` and is no setting. The settings
@@ -125,6 +137,8 @@ mod tests {
         let variables = [
             ("OPRC_LISTEN", ""),
             ("OPRC_ZONE", "a"),
+            ("OPRC_AUTH", ""),
+            ("OPRC_TLS_CLIENT_CA", ""),
             ("AWS_REGION", ""),
             ("RUST_LOG", ""),
             ("RUSTFLAGS", ""),

@@ -33,7 +33,6 @@ fn empty_variable_counts_as_not_set() {
         "OPRC_CONFIG",
         "OPRC_JOIN",
         "OPRC_REPLICAS",
-        "OPRC_TLS_CERT",
         "OPRC_IDLE_TIMEOUT",
         "OPRC_LOG_FORMAT",
         "OPRC_KEY",

@@ -25,6 +25,7 @@ use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use super::function_cache;
+use super::unfinished_file::create_unfinished;
 use crate::engine_config::code_version;
 use crate::error::error_chain;
 use crate::value::TypeNames;
@@ -129,20 +130,6 @@ impl CompiledCache {
 /// Creates a directory that only this user can access, unless it exists.
 fn create_private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)
-}
-
-/// Creates a temporary file whose name is that of `path` with the extension `ID.new`. The file is
-/// locked while it is open, so that [`CompiledCache::open`] in another process keeps it.
-pub(super) fn create_unfinished(path: &Path) -> io::Result<NamedTempFile> {
-    let mut prefix = path.file_stem().unwrap_or_default().to_owned();
-    prefix.push(".");
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let file = tempfile::Builder::new()
-        .prefix(&prefix)
-        .suffix(".new")
-        .tempfile_in(dir)?;
-    file.as_file().lock()?;
-    Ok(file)
 }
 
 /// Whether a cache has created a file with this name, and it is unfinished or of another engine

@@ -27,7 +27,7 @@ use tempfile::NamedTempFile;
 use wasmparser::{Parser, Payload};
 use wasmtime::CacheStore;
 
-use super::compiled_cache::create_unfinished;
+use super::unfinished_file::create_unfinished;
 
 pub(super) const EXTENSION: &str = "functions";
 /// A smaller module compiles in less than a second.

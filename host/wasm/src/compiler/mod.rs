@@ -15,6 +15,7 @@ mod invalid_component;
 mod pool_limits;
 mod process;
 mod service;
+mod unfinished_file;
 
 pub use compile_component::run_as_compiler;
 pub(crate) use compiled_cache::{CompiledCache, CompiledCode};

@@ -61,7 +61,7 @@ print(len({group.get("leader") for group in json.load(sys.stdin)["groups"]} - {N
 
 busiest_increments() { counters=10000 processes=busiest oprc_increments Counter; }
 
-# Runs the load $2 until each of $1 hosts leads partitions, or for eight minutes. $3 names the calls.
+# Runs the load $2 until each of $1 hosts leads partitions, or for 8 minutes. $3 names the calls.
 spread() {
   local begin=$SECONDS
   while [[ $(leaders) -lt $1 ]] && ((SECONDS - begin < 480)); do

@@ -64,7 +64,7 @@ impl SyncMark {
             .filter_map(Self::decode)
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self) -> [u8; MARK_BYTES] {
         let numbers = [
             self.opening,
             self.options,
@@ -75,7 +75,10 @@ impl SyncMark {
         ];
         let content = numbers.map(u64::to_be_bytes);
         let content = content.as_flattened();
-        [content, &xxh3_64(content).to_be_bytes()].concat()
+        let mut bytes = [0; MARK_BYTES];
+        bytes[..content.len()].copy_from_slice(content);
+        bytes[content.len()..].copy_from_slice(&xxh3_64(content).to_be_bytes());
+        bytes
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -101,6 +104,8 @@ pub(super) struct MarkWriter {
     dir: PathBuf,
     file: File,
     mark: SyncMark,
+    /// The WAL file in which the last write has ended.
+    wal: PathBuf,
 }
 
 impl MarkWriter {
@@ -122,6 +127,7 @@ impl MarkWriter {
             dir: dir.to_owned(),
             file,
             mark,
+            wal: wal_path(dir, start.file),
         })
     }
 
@@ -133,13 +139,17 @@ impl MarkWriter {
     /// Advances the mark past a write that has succeeded.
     pub(super) fn record_write(&mut self, is_synced: bool) -> io::Result<()> {
         let Position { file, offset } = self.mark.written;
-        self.mark.written = match length(&self.dir, file)? {
+        self.mark.written = match length(&self.wal)? {
             length if length > offset => Position {
                 file,
                 offset: length,
             },
             // The file has not grown, so RocksDB has begun another one.
-            _ => find_end(&self.dir, file + 1)?,
+            _ => {
+                let end = find_end(&self.dir, file + 1)?;
+                self.wal = wal_path(&self.dir, end.file);
+                end
+            }
         };
         if is_synced {
             self.mark.synced = self.mark.written;
@@ -159,7 +169,7 @@ fn find_end(dir: &Path, first: u64) -> io::Result<Position> {
     let mut files = wal_numbers(dir)?;
     files.retain(|file| *file >= first);
     for &file in files.iter().rev() {
-        let offset = length(dir, file)?;
+        let offset = length(&wal_path(dir, file))?;
         if offset > 0 {
             return Ok(Position { file, offset });
         }
@@ -169,8 +179,8 @@ fn find_end(dir: &Path, first: u64) -> io::Result<Position> {
 }
 
 /// The length of a WAL file; 0 if RocksDB has deleted the file after a flush.
-fn length(dir: &Path, file: u64) -> io::Result<u64> {
-    match fs::metadata(wal_path(dir, file)) {
+fn length(wal: &Path) -> io::Result<u64> {
+    match fs::metadata(wal) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
         metadata => Ok(metadata?.len()),
     }

@@ -284,6 +284,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         given_up: (class.class.state.as_ref()).and_then(|state| state.given_up.clone()),
         exports: class.exports.clone(),
         method: call.method.clone(),
+        object_key: oprc_wasm::fair_queue::flow_key(&invoke.object),
         payload: invoke.payload.clone(),
         form: invoke.form(),
         accept: invoke.result_form(),

@@ -12,6 +12,7 @@
 //! for a later attempt.
 
 use std::collections::{BTreeSet, HashMap};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
+use oprc_wasm::fair_queue::Work;
 use oprc_wasm::limits::{ClassPool, KeyedSemaphores, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -214,7 +216,11 @@ impl DeliveryLoop {
     }
 
     async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> Progress {
-        match self.deliver(&entry).await {
+        let queue = self.turns.classes.runtime.fair_queue();
+        let flow = queue.flow(&entry.class, Work::Messages);
+        let delivered = flow.run(pin!(self.deliver(&entry))).await;
+        drop(flow);
+        match delivered {
             Ok(Some(delivery)) => Progress::Long(entry, delivery),
             result => self.after_delivery(entry, result.map(drop)).await,
         }

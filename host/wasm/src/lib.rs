@@ -25,6 +25,7 @@ pub mod configuration;
 mod engine_config;
 mod error;
 mod exports;
+pub mod fair_queue;
 mod http;
 mod imports;
 mod instance;

@@ -242,6 +242,11 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
+    use crate::fair_queue::{FairQueue, Work};
+
+    thread_local! {
+        static QUEUE: FairQueue = FairQueue::new(1);
+    }
 
     /// The time of a call in these tests, in which one runs at a time.
     const RUN: Duration = Duration::from_millis(12);
@@ -251,11 +256,17 @@ mod tests {
     async fn call(arrivals: Arc<Arrivals>, patience: Duration) -> Option<Duration> {
         let begun = Instant::now();
         let class = ClassName::parse("A").unwrap();
-        let guard = arrivals
-            .add(&class, &MethodName::parse("m").unwrap(), begun + PATIENT)
-            .ok()?;
+        let method = &MethodName::parse("m").unwrap();
+        let guard = arrivals.add(&class, method, begun + PATIENT).ok()?;
+        let work = Work::Call {
+            method,
+            running_max: 1,
+            caller: "",
+            object: 0,
+        };
+        let flow = QUEUE.with(|queue| queue.flow(&class, work));
         let run = async {
-            let mut processor = guard.call().profile.processor().await;
+            let mut processor = guard.call().profile.processor(flow).await;
             guard.call().check_delay(Instant::now())?;
             processor.occupy(Instant::now());
             guard.call().start(Instant::now());

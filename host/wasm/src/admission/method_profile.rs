@@ -6,8 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::yield_now;
 use tokio::time::Instant;
+
+use crate::fair_queue::{Flow, Step};
 
 /// From this average on, a run costs much more than queueing or rejecting its call.
 const COSTLY_US: u64 = 400;
@@ -21,9 +23,8 @@ const DECAY_DIVISOR: u8 = 32;
 /// The estimates for one method of one class.
 #[derive(Debug)]
 pub(crate) struct MethodProfile {
-    /// Limits the calls of a costly method that compute at the same time.
-    processors: Semaphore,
-    processors_max: usize,
+    /// The calls of a costly method that compute at the same time.
+    pub(crate) processors_max: usize,
     /// The calls that have a processor or wait for one.
     contenders: AtomicUsize,
     /// The moving average of the time for which a call keeps its processor.
@@ -37,7 +38,7 @@ pub(crate) struct MethodProfile {
 /// The right of a call to compute.
 pub(crate) struct Processor<'p> {
     profile: &'p MethodProfile,
-    permit: Option<SemaphorePermit<'p>>,
+    step: Option<Step>,
     /// See [`Self::occupy`].
     since: Option<Instant>,
 }
@@ -46,6 +47,13 @@ impl Processor<'_> {
     /// Notes that the call keeps the processor, and is not shed.
     pub(crate) fn occupy(&mut self, now: Instant) {
         self.since = Some(now);
+    }
+
+    /// Notes the processor time of the call so far, which its flow pays for.
+    pub(crate) fn set_cost(&mut self, cost: Duration) {
+        if let Some(step) = &mut self.step {
+            step.cost = cost;
+        }
     }
 }
 
@@ -61,7 +69,6 @@ impl Drop for Processor<'_> {
 impl MethodProfile {
     pub(super) fn new(processors: usize, bytes: usize) -> Self {
         Self {
-            processors: Semaphore::new(processors),
             processors_max: processors,
             contenders: AtomicUsize::new(0),
             occupied_us: AtomicU64::new(0),
@@ -80,15 +87,20 @@ impl MethodProfile {
         add_sample(&self.computing_us, time.min(SAMPLE_MAX));
     }
 
-    /// Waits for a processor, in the order of arrival.
-    pub(crate) async fn processor(&self) -> Processor<'_> {
+    /// Waits until the fair queue gives `flow` a processor.
+    pub(crate) async fn processor(&self, flow: Flow) -> Processor<'_> {
         self.contenders.fetch_add(1, Relaxed);
         let mut processor = Processor {
             profile: self,
-            permit: None,
+            step: None,
             since: None,
         };
-        processor.permit = self.processors.acquire().await.ok();
+        // The thread first serves other requests. Otherwise a call that ends within one poll would
+        // always find a processor, and the queue would form in the sockets, where it is not seen.
+        if self.is_costly() {
+            yield_now().await;
+        }
+        processor.step = Some(flow.step().await);
         processor
     }
 

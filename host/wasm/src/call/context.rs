@@ -49,6 +49,8 @@ pub struct CallContext {
     pub exports: Option<Arc<ExportChoice>>,
     /// The method's or function's name.
     pub method: MethodName,
+    /// The [`crate::fair_queue::flow_key`] of the object's id.
+    pub object_key: u64,
     /// How it runs. For a task, `wall_ms` and `cpu_ms` of `limits` are those of tasks.
     pub kind: MethodKind,
     /// The arguments. Empty for no arguments.
@@ -150,6 +152,7 @@ impl CallContext {
             given_up: None,
             exports: None,
             method: MethodName::parse(method)?,
+            object_key: 0,
             kind: MethodKind::Plain,
             payload: Bytes::new(),
             form: PayloadForm::Json,

@@ -8,11 +8,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use oprc_types::error::Problem;
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use crate::admission::{ClientCall, MethodProfile, Processor};
 use crate::call::CallContext;
+use crate::fair_queue::Work;
 use crate::instance::RunResources;
 use crate::limits::{CallPermit, ExecutionTime};
 
@@ -26,7 +26,7 @@ const REPLY_DIVISOR: u32 = 8;
 pub(crate) struct Computing<'c> {
     profile: &'c MethodProfile,
     since: Instant,
-    _processor: Option<Processor<'c>>,
+    processor: Option<Processor<'c>>,
 }
 
 impl Drop for Computing<'_> {
@@ -72,7 +72,7 @@ pub(crate) async fn admit<'c>(
     let computing = Computing {
         profile,
         since,
-        _processor: processor,
+        processor,
     };
     Ok((permit, Some(computing)))
 }
@@ -85,18 +85,20 @@ async fn wait<'c>(
 ) -> Result<(CallPermit, Option<Processor<'c>>), Problem> {
     let now = Instant::now();
     let in_order = async {
-        let mut processor = client.profile.processor().await;
+        let work = Work::Call {
+            method: &call.method,
+            running_max: client.profile.processors_max,
+            caller: &call.caller,
+            object: call.object_key,
+        };
+        let flow = limits.queue.flow(&call.class, work);
+        let mut processor = client.profile.processor(flow).await;
         // This is the last check. The head of a shedding queue is always near the limit, so a later
         // one would reject most of the calls that have occupied a processor.
         let granted = Instant::now();
         client.check_delay(granted)?;
         processor.occupy(granted);
 
-        // The thread first serves other requests. Otherwise a call that ends within one poll would
-        // always find a processor, and the queue would form in the sockets, where it is not seen.
-        if client.profile.is_costly() {
-            yield_now().await;
-        }
         let permit = limits
             .permits
             .wait(call, slots, |class| limits.idle.evict(class));
@@ -125,6 +127,9 @@ pub(crate) async fn compute<F: Future>(
 ) -> F::Output {
     poll_fn(|cx| {
         let polled = run.as_mut().poll(cx);
+        if let Some(processor) = computing.as_mut().and_then(|it| it.processor.as_mut()) {
+            processor.set_cost(time.used());
+        }
         if polled.is_ready() || !time.is_interrupted() {
             drop(computing.take());
         }

@@ -26,6 +26,7 @@ use crate::compiler::{
 };
 use crate::engine_config::new_engine;
 use crate::error::{RuntimeError, blocking, error_chain, invalid};
+use crate::fair_queue::FairQueue;
 use crate::http::HttpClient;
 use crate::imports::Linkers;
 use crate::instance::{IdleInstance, IdleInstances, RunResources};
@@ -110,6 +111,7 @@ impl Runtime {
         let limits = RunResources {
             ticker: Arc::new(ticker),
             scheduler: Arc::new(scheduler),
+            queue: FairQueue::new(crate::limits::runtime_threads()),
             idle: Arc::new(IdleInstances::new(permits.clone())),
             permits,
             http_client: HttpClient::new(),
@@ -150,6 +152,11 @@ impl Runtime {
     /// Decides on which threads guests run.
     pub fn scheduler(&self) -> &Scheduler {
         &self.0.limits.scheduler
+    }
+
+    /// Orders the work of the classes on this host.
+    pub fn fair_queue(&self) -> &FairQueue {
+        &self.0.limits.queue
     }
 
     /// The compiler of this host.

@@ -1,0 +1,266 @@
+//! Orders the work of classes, so that a backlog waits here and not in Tokio's run queue, where it
+//! would delay all other tasks.
+//!
+//! Work is divided into steps, and each step belongs to a [`Flow`]. The processor time is shared
+//! equally among classes, within a class among its [kinds of work](Work), and for a method among
+//! callers and then objects. [`flow_tree`] decides the order.
+//!
+//! One task releases the steps, a short round at a time. The task yields after each round, so the
+//! next round begins when the threads have run the released steps and polled the network. Nothing
+//! waits for a released step. So a step may wait for other steps, or never run at all.
+//!
+//! Raft, the network and the calls of cheap methods bypass the queue. So does the only flow of a
+//! class while no step waits.
+
+mod flow_tree;
+
+use std::future::poll_fn;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use oprc_types::id::{ClassName, MethodName};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::yield_now;
+use tokio::time::Instant;
+
+use self::flow_tree::{FlowTree, Level, NodeId};
+
+/// The work that a round releases for each thread. Other tasks wait for about this time.
+const ROUND_MIN: Duration = Duration::from_micros(200);
+/// A round grows up to this while the threads are busy with tasks that bypass the queue. The queue
+/// then gets as much time as these tasks, so a flood of cheap calls cannot starve messages.
+const ROUND_MAX: Duration = Duration::from_millis(4);
+
+/// What a flow of a class does.
+#[derive(Debug, Clone, Copy)]
+pub enum Work<'a> {
+    /// Delivers messages and timers.
+    Messages,
+    /// Reads many rows for a query.
+    Queries,
+    /// Runs a costly method for a client.
+    Call {
+        method: &'a MethodName,
+        /// How many calls of the method compute at a time. With all of them in progress, each
+        /// would end late under overload.
+        running_max: usize,
+        caller: &'a str,
+        /// See [`flow_key`].
+        object: u64,
+    },
+}
+
+/// The queue of one host. Clones refer to the same queue.
+#[derive(Clone)]
+pub struct FairQueue(Arc<Shared>);
+
+struct Shared {
+    threads: u32,
+    state: Mutex<State>,
+    /// The cost of all finished steps, in nanoseconds.
+    charged: AtomicU64,
+}
+
+struct State {
+    tree: FlowTree<WaitingStep>,
+    /// Whether a [`Releaser`] exists.
+    is_releasing: bool,
+}
+
+struct WaitingStep {
+    flow: Flow,
+    release: oneshot::Sender<Step>,
+}
+
+/// Steps that share one part of the time. Clones refer to the same flow.
+#[derive(Clone)]
+pub struct Flow(Arc<OpenFlow>);
+
+/// Its drop locks the state, so no [`Flow`] may be dropped under that lock.
+struct OpenFlow {
+    queue: FairQueue,
+    node: NodeId,
+}
+
+/// A step that runs. Dropping it charges `cost` to its flow.
+pub(crate) struct Step {
+    flow: Flow,
+    pub(crate) cost: Duration,
+}
+
+/// The number that tells a name from others in the queue. Two names with the same number would
+/// only share their time.
+pub fn flow_key(name: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(name)
+}
+
+impl FairQueue {
+    /// Creates the queue of a runtime with this number of threads.
+    pub(crate) fn new(threads: usize) -> Self {
+        let state = State {
+            tree: FlowTree::new(),
+            is_releasing: false,
+        };
+        Self(Arc::new(Shared {
+            threads: threads as u32,
+            state: Mutex::new(state),
+            charged: AtomicU64::new(0),
+        }))
+    }
+
+    /// Opens a flow. It shares its time with the open flows that have the same arguments.
+    pub fn flow(&self, class: &ClassName, work: Work<'_>) -> Flow {
+        let level = |key| Level {
+            key,
+            running_max: usize::MAX,
+        };
+        let class = level(flow_key(class));
+        let path: &[Level] = match work {
+            Work::Messages => &[class, level(0)],
+            Work::Queries => &[class, level(1)],
+            Work::Call {
+                method,
+                running_max,
+                caller,
+                object,
+            } => {
+                let key = flow_key(method);
+                let method = Level { key, running_max };
+                &[class, method, level(flow_key(caller)), level(object)]
+            }
+        };
+        let node = self.0.state.lock().tree.open(path);
+        let queue = self.clone();
+        Flow(Arc::new(OpenFlow { queue, node }))
+    }
+
+    /// Unlocks the state, and starts the release of its steps if that is necessary.
+    fn release_steps(&self, mut state: MutexGuard<'_, State>) {
+        if state.is_releasing || !state.tree.has_ready() {
+            return;
+        }
+        // Without a runtime, the process ends.
+        let Ok(runtime) = Handle::try_current() else {
+            return;
+        };
+        state.is_releasing = true;
+        drop(state);
+        runtime.spawn(Releaser(self.clone()).run());
+    }
+}
+
+impl Flow {
+    /// Waits until the next step of the flow may run.
+    pub(crate) async fn step(&self) -> Step {
+        let OpenFlow { queue, node } = &*self.0;
+        loop {
+            let released = {
+                let mut state = queue.0.state.lock();
+                if !state.is_releasing && state.tree.is_uncontended(*node) {
+                    state.tree.start(*node);
+                    return Step::new(self.clone());
+                }
+                let (release, released) = oneshot::channel();
+                let flow = self.clone();
+                state.tree.push(*node, WaitingStep { flow, release });
+                queue.release_steps(state);
+                released
+            };
+            if let Ok(step) = released.await {
+                return step;
+            }
+        }
+    }
+
+    /// Drives `work`, each poll of which is a step. Long work must yield about twice a millisecond.
+    pub async fn run<F: Future>(&self, mut work: Pin<&mut F>) -> F::Output {
+        let mut next_step = pin!(self.step());
+        poll_fn(|cx| {
+            let Poll::Ready(mut step) = next_step.as_mut().poll(cx) else {
+                return Poll::Pending;
+            };
+            // A new future is not polled, and so not queued, before `work` wakes this task.
+            next_step.set(self.step());
+            let begun = Instant::now();
+            let polled = work.as_mut().poll(cx);
+            step.cost = begun.elapsed();
+            polled
+        })
+        .await
+    }
+}
+
+impl Drop for OpenFlow {
+    fn drop(&mut self) {
+        self.queue.0.state.lock().tree.close(self.node);
+    }
+}
+
+impl Step {
+    fn new(flow: Flow) -> Self {
+        let cost = Duration::ZERO;
+        Self { flow, cost }
+    }
+}
+
+impl Drop for Step {
+    fn drop(&mut self) {
+        let OpenFlow { queue, node } = &*self.flow.0;
+        let cost = self.cost.as_nanos() as u64;
+        queue.0.charged.fetch_add(cost, Ordering::Relaxed);
+        let mut state = queue.0.state.lock();
+        state.tree.finish(*node, cost);
+        queue.release_steps(state);
+    }
+}
+
+/// The task that releases steps. It ends when no step is ready.
+struct Releaser(FairQueue);
+
+impl Releaser {
+    async fn run(self) {
+        let shared = &*self.0.0;
+        let charged = || Duration::from_nanos(shared.charged.load(Ordering::Relaxed));
+        let mut round = ROUND_MIN;
+        while self.release(round * shared.threads) {
+            let (begun, charged_before) = (Instant::now(), charged());
+            yield_now().await;
+            let of_steps = charged().saturating_sub(charged_before);
+            round = (begun.elapsed().saturating_sub(of_steps)).clamp(ROUND_MIN, ROUND_MAX);
+        }
+    }
+
+    /// Releases steps that will probably take `time` together. Returns whether there was any.
+    fn release(&self, time: Duration) -> bool {
+        let mut released = Duration::ZERO;
+        while released < time {
+            let next = self.0.0.state.lock().tree.pop();
+            let Some((WaitingStep { flow, release }, cost)) = next else {
+                break;
+            };
+            // The step of a task that no longer waits ends here, without a cost.
+            drop(release.send(Step::new(flow)));
+            released += cost.map_or(ROUND_MIN, |nanos| Duration::from_nanos(nanos.max(1)));
+        }
+        !released.is_zero()
+    }
+}
+
+impl Drop for Releaser {
+    fn drop(&mut self) {
+        let queue = &self.0;
+        let mut state = queue.0.state.lock();
+        state.is_releasing = false;
+        // A step may have arrived since the last round.
+        queue.release_steps(state);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -21,6 +21,7 @@ mod clock_skew;
 mod compiled_code;
 mod data_rollback;
 mod default_consistency;
+mod disk_space;
 mod distant_hosts;
 mod event_fan_out;
 mod events;

@@ -103,7 +103,7 @@ fn define_indexes(
     }
     for dropped in before {
         let rows = space.index_rows_prefix(class, dropped.number);
-        state.db.delete_all(batch, rows);
+        state.db.delete_index_rows(batch, rows);
     }
     batch.put(
         space.class_indexes(class),

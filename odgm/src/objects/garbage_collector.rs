@@ -65,7 +65,10 @@ async fn run_round(states: Vec<Arc<ReplicaState>>) -> Vec<Arc<ReplicaState>> {
     for state in states {
         let cloned = state.clone();
         match oprc_system::spawn_blocking(move || collect(&cloned)).await {
-            Ok(Ok(true)) => unfinished.push(state),
+            Ok(Ok(true)) => {
+                state.db.garbage.report_orphans();
+                unfinished.push(state);
+            }
             Ok(Ok(false)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "could not collect garbage"),
             Err(error) => tracing::warn!(%error, "the garbage collector has panicked"),

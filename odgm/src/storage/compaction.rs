@@ -1,39 +1,48 @@
-//! Compacts parts of the state with many deleted keys. `RocksDB` removes deleted keys only when it
+//! Compacts parts of the state with much deleted data. `RocksDB` removes deleted data only when it
 //! merges files, which may not happen for a long time.
 //!
+//! - Deleted, overwritten or expired data occupies much disk space: see `garbage_estimate.rs`. The
+//!   table files are merged first, and then `blob_collection.rs` frees the dead blobs.
 //! - A mass deletion has ended, and has left deleted keys in a large part of the state. No read has
 //!   to find them first.
 //! - Reads find ranges in which they step over many deleted keys, such as the beginning of a queue
 //!   that an object keeps in its fields.
 //! - If the disk has too little space, deletions must free some. The host accepts no new data then,
 //!   so `RocksDB` would merge nothing by itself.
-//! - A blob file is deleted only when none of its values is in use. If much of the blob files is
-//!   garbage, the remaining values must move to new ones.
 //!
 //! `RocksDB` can mark files with dense deletions itself. That is not used: message queues leave
 //! such deletions in every flushed file, and each would be merged down to the last level, although
 //! their readers skip them. It also misses the write buffer.
 
+use std::collections::BTreeSet;
 use std::iter::from_fn;
 use std::mem::replace;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rocksdb::properties::NUM_DELETES_ACTIVE_MEM_TABLE;
+use rocksdb::statistics::Ticker;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 use tokio_util::sync::CancellationToken;
 
+use super::blob_collection::{self, BlobCollection};
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::expiry::Sweep;
+use super::garbage_estimate::{GarbageEstimate, Sample};
 use super::state_db::{EXPIRING_FAMILY, StateDb};
 use crate::error::OdgmError;
 
 /// The pause after a compaction is this much longer than the compaction.
 const PAUSE_FACTOR: u32 = 4;
-/// Size of the blob files that one compaction rewrites.
-const MOVED_BLOB_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+/// The time between two samples of the garbage.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Compactions may leave these parts of the tolerated garbage: hidden in table files, and as dead
+/// blobs. Together they are less than the tolerance, so the next compaction needs new garbage.
+const LEFT_HIDDEN_DIVISOR: u64 = 4;
+const LEFT_DEAD_DIVISOR: u64 = 2;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A mass deletion has ended when the number of deleted keys changes by less than this between two
 /// checks.
@@ -45,7 +54,11 @@ const RECORDS_PER_DELETION_MAX: u64 = 16;
 /// What the task remembers between its checks.
 struct Compactor {
     sweep: Sweep,
-    blob_percent: Option<u64>,
+    garbage: GarbageEstimate,
+    /// The time of the last sample of the garbage, and the sequence number of the database then.
+    sampled_at: Instant,
+    sampled_sequence: u64,
+    blob_collection: Option<BlobCollection>,
     /// The deleted keys at the last check.
     deletions: u64,
     /// The deleted keys that the last compaction could not remove, because snapshots needed them.
@@ -80,7 +93,10 @@ impl Compactor {
     fn new() -> Self {
         Self {
             sweep: Sweep::new(),
-            blob_percent: None,
+            garbage: GarbageEstimate::default(),
+            sampled_at: Instant::now(),
+            sampled_sequence: 0,
+            blob_collection: None,
             deletions: 0,
             kept_deletions: 0,
         }
@@ -104,15 +120,73 @@ impl Compactor {
         self.kept_deletions = self.kept_deletions.min(deletions);
         let tolerated = SKIPPED_KEYS_MAX.max(records / RECORDS_PER_DELETION_MAX);
         if state.disk.is_short() || (is_quiet && deletions > self.kept_deletions + tolerated) {
-            free_deleted(state, stop)?;
+            merge(state, has_deletions, stop)?;
             self.kept_deletions = count_deletions(state)?.0;
         }
-        let percent = blob_percent_to_move(state);
-        if percent != self.blob_percent {
-            collect_blobs(state, percent)?;
-            self.blob_percent = percent;
+        if self.sampled_at.elapsed() >= SAMPLE_INTERVAL {
+            self.reclaim(state, stop)?;
+        }
+        self.blob_collection.take_if(|it| it.has_ended(state));
+        if let Some(collection) = &self.blob_collection {
+            collection.step(state, stop)?;
         }
         Ok(())
+    }
+
+    /// Samples the garbage. If there is too much, merges the table files, and begins a collection of
+    /// the blob files. Blocks.
+    fn reclaim(&mut self, state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
+        self.sampled_at = Instant::now();
+        self.garbage.add(sample(state));
+        self.publish(state);
+
+        // A merge keeps what snapshots see, and the estimate would then forget that garbage.
+        let previous = replace(&mut self.sampled_sequence, state.sequence());
+        let is_pinned = state.has_snapshot_before(previous);
+        let has_orphans = state.garbage.has_orphans.swap(false, Ordering::Relaxed);
+
+        if self.garbage.is_sweep_due() && !is_pinned {
+            self.sweep.run(state, stop)?;
+            self.garbage.swept();
+        }
+        if let Some(tolerated) = self.garbage.exceeded_tolerance() {
+            let is_worth_merging = self.garbage.hidden_bytes() > tolerated / LEFT_HIDDEN_DIVISOR;
+            let lacks_tombstones = has_orphans || self.garbage.is_deleting();
+            if is_worth_merging && !is_pinned && !lacks_tombstones {
+                merge(state, may_have_garbage, stop)?;
+                self.garbage.merged(sample(state));
+            }
+            self.blob_collection = Some(BlobCollection::new(state, tolerated / LEFT_DEAD_DIVISOR));
+        }
+        self.publish(state);
+        Ok(())
+    }
+
+    fn publish(&self, state: &StateDb) {
+        let shared = &state.garbage.reclaimable_bytes;
+        shared.store(self.garbage.reclaimable_bytes(), Ordering::Relaxed);
+    }
+}
+
+fn sample(state: &StateDb) -> Sample {
+    let usage = state.usage.total();
+    let table_bytes = |is_expiring| {
+        let family = state.family(is_expiring);
+        state.db.get_column_family_metadata_cf(family).size
+    };
+    Sample {
+        class_bytes: (usage.object_bytes + usage.message_bytes)
+            .max(0)
+            .unsigned_abs(),
+        outcome_bytes: usage.outcome_bytes.max(0).unsigned_abs(),
+        table_bytes: table_bytes(false),
+        expiring_bytes: table_bytes(true),
+        blob_bytes: blob_collection::live_bytes(state),
+        dead_blob_bytes: blob_collection::dead_bytes(state),
+        buffered_bytes: state.buffered_bytes(),
+        dropped_bytes: state.garbage.dropped_bytes.load(Ordering::Relaxed),
+        written_bytes: state.ticker(Ticker::BytesWritten),
+        available_bytes: state.disk.available_bytes(),
     }
 }
 
@@ -133,64 +207,40 @@ fn count_deletions(state: &StateDb) -> Result<(u64, u64), OdgmError> {
     Ok((deletions, files.iter().map(|file| file.num_entries).sum()))
 }
 
-/// Frees the space of deleted data: merges the files with deletions into those with the data.
-/// Blocks.
-fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
+/// Whether any of the table files of a range has tombstones.
+fn has_deletions(files: &[LiveFile]) -> bool {
+    files.iter().any(|file| file.num_deletions > 0)
+}
+
+/// Whether the table files of a range can have deleted or overwritten values.
+fn may_have_garbage(files: &[LiveFile]) -> bool {
+    files.len() > 1 || has_deletions(files)
+}
+
+/// Merges the table files of each range for whose files `is_due` holds. Blocks.
+fn merge(
+    state: &StateDb,
+    is_due: fn(&[LiveFile]) -> bool,
+    stop: &CancellationToken,
+) -> Result<(), OdgmError> {
     state.flush_through(state.sequence())?;
-    let mut files = main_files(state)?;
-    files.sort_unstable_by(|left, right| left.end_key.cmp(&right.end_key));
+    let files = main_files(state)?.into_iter();
+    let ends: BTreeSet<Vec<u8>> = files.filter_map(|file| file.end_key).collect();
     // In steps of about one file, because the disk must have space for the result of each step.
     let mut start = vec![0];
-    for (done, file) in files.iter().enumerate() {
-        let end = file.end_key.clone().unwrap_or_default();
+    for end in ends.into_iter().take_while(|_| !stop.is_cancelled()) {
         let range = replace(&mut start, [&end[..], &[0]].concat())..end;
-        let deletes_here =
-            |other: &LiveFile| other.num_deletions > 0 && other.start_key <= file.end_key;
-        if range.start <= range.end
-            && files[done..].iter().any(deletes_here)
-            && !stop.is_cancelled()
-        {
+        // An earlier step may have merged the files of this range too.
+        let mut files = main_files(state)?;
+        files.retain(|file| {
+            file.start_key.as_ref() <= Some(&range.end)
+                && file.end_key.as_ref() >= Some(&range.start)
+        });
+        if range.start <= range.end && is_due(&files) {
             compact(state, range);
         }
     }
     Ok(())
-}
-
-/// The part of the blob files, from the oldest one on, whose values compactions should move now.
-/// `None` if there is little garbage.
-///
-/// This is not always on. The table files are small beside the blob files, so most compactions
-/// cover all keys, and each of them would rewrite this part of all large values.
-fn blob_percent_to_move(state: &StateDb) -> Option<u64> {
-    let property = |name: &str| state.db.property_int_value(name).ok().flatten();
-    let total = property("rocksdb.live-blob-file-size")?;
-    let garbage = property("rocksdb.live-blob-file-garbage-size")?;
-    let tolerated = if state.disk.is_low() {
-        total / 16
-    } else {
-        (total / 2).max(MOVED_BLOB_BYTES_MAX / 4)
-    };
-    // The disk must have space for the copies.
-    let moved = MOVED_BLOB_BYTES_MAX.min(state.disk.free_bytes() / 2);
-    (garbage > tolerated).then(|| (100 * moved / total.max(1)).clamp(1, 100))
-}
-
-/// Switches the garbage collection of blob files on or off. While it is on, `RocksDB` starts the
-/// compactions for it. Blocks.
-fn collect_blobs(state: &StateDb, percent: Option<u64>) -> Result<(), OdgmError> {
-    let is_on = percent.is_some().to_string();
-    let cutoff = (f64::from(percent.unwrap_or(0) as u32) / 100.0).to_string();
-    let options = [
-        ("enable_blob_garbage_collection", is_on.as_str()),
-        ("blob_garbage_collection_age_cutoff", cutoff.as_str()),
-        // The oldest files move even without garbage, because the collection reaches no others
-        // before them.
-        ("blob_garbage_collection_force_threshold", "0"),
-    ];
-    state
-        .db
-        .set_options(&options)
-        .map_err(OdgmError::database("set the options of blob files"))
 }
 
 /// Removes the deleted keys of a range. Blocks.
@@ -210,6 +260,8 @@ fn compact(state: &StateDb, range: Range<Vec<u8>>) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
     use oprc_types::id::{ClassId, PartitionId};
     use oprc_types::wire::Tag;
 
@@ -218,6 +270,7 @@ mod tests {
     use crate::objects::reader::Reader;
     use crate::records::Change;
     use crate::storage::read_meter::skipped_keys;
+    use crate::storage::{DatabaseSnapshot, ReplicaState};
     use crate::testing::{TestDataDir, applied, commit, id};
 
     #[test]
@@ -299,36 +352,88 @@ mod tests {
         }
     }
 
+    const VALUE_BYTES: u64 = 512 * 1024;
+    const VALUES: u64 = 32;
+    /// Half of the lowest tolerance.
+    const LEFT_VALUES: u64 = 4;
+
+    /// Objects with one incompressible value each, and their compactor.
+    struct Values {
+        replica: Arc<ReplicaState>,
+        tags: Vec<Tag>,
+        index: u64,
+        compactor: Compactor,
+    }
+
+    impl Values {
+        fn new(dir: &TestDataDir) -> Self {
+            let mut values = Self {
+                replica: dir.state(PartitionId(1)),
+                tags: vec![Tag::default(); VALUES as usize],
+                index: 0,
+                compactor: Compactor::new(),
+            };
+            values.write_every(1, VALUE_BYTES);
+            values.run(1);
+            values
+        }
+
+        /// Overwrites every `nth` value, or with 0 `bytes` deletes it, and flushes.
+        fn write_every(&mut self, nth: usize, bytes: u64) {
+            for (number, tag) in self.tags.iter_mut().enumerate().step_by(nth) {
+                self.index += 1;
+                let hasher = BuildHasherDefault::<DefaultHasher>::new();
+                let noise = (0..bytes / 8)
+                    .flat_map(|part| hasher.hash_one((self.index, part)).to_le_bytes());
+                let value: String = noise.map(|byte| char::from(byte / 2)).collect();
+                let writes = [("x", (bytes > 0).then_some(value.as_str()))];
+                let change = commit(&number.to_string(), *tag, Change::Merge, &writes);
+                *tag = applied(&self.replica, self.index, change);
+            }
+            let state = self.replica.db();
+            state.flush_through(state.sequence()).unwrap();
+        }
+
+        /// Takes samples, and runs their compactions. Returns how many values would fit into the
+        /// blob files.
+        fn run(&mut self, samples: usize) -> u64 {
+            let state = self.replica.db();
+            let stop = CancellationToken::new();
+            for _ in 0..samples {
+                self.compactor.reclaim(state, &stop).unwrap();
+                while self.compactor.blob_collection.is_some() {
+                    self.compactor.check(state, &stop).unwrap();
+                }
+            }
+            state.property("rocksdb.live-blob-file-size") / VALUE_BYTES
+        }
+    }
+
     #[test]
-    fn space_of_a_deleted_large_value_is_freed() {
+    fn space_of_few_large_deleted_values_is_freed_when_no_snapshot_sees_them() {
         let dir = TestDataDir::new();
-        let replica = dir.state(PartitionId(1));
-        let state = &dir.store.state;
-        let garbage = || {
-            state
-                .db
-                .property_int_value("rocksdb.live-blob-file-garbage-size")
-                .unwrap()
-                .unwrap()
-        };
-        let large = "v".repeat(100_000);
-        let both = ["x", "y"].map(|key| (key, Some(large.as_str())));
-        let tag = applied(
-            &replica,
-            1,
-            commit("a", Tag::default(), Change::Merge, &both),
-        );
-        state.flush_through(state.sequence()).unwrap();
-        applied(&replica, 2, commit("a", tag, Change::Merge, &[("x", None)]));
-        free_deleted(state, &CancellationToken::new()).unwrap();
-        assert!(garbage() > 0);
-        collect_blobs(state, Some(100)).unwrap();
-        let is_freed = (0..6_000).any(|_| {
-            std::thread::sleep(Duration::from_millis(10));
-            garbage() == 0
-        });
-        collect_blobs(state, None).unwrap();
-        assert!(is_freed);
+        let mut values = Values::new(&dir);
+        let snapshot = DatabaseSnapshot::take(&dir.store.state);
+        values.write_every(2, 0);
+        assert_eq!(values.run(3), VALUES);
+        let reclaimable = || dir.store.state.garbage.reclaimable_bytes() / VALUE_BYTES;
+        assert_eq!(reclaimable(), VALUES / 2);
+
+        drop(snapshot);
+        assert!(values.run(2) <= VALUES / 2 + LEFT_VALUES);
+        assert!(values.run(1) >= VALUES / 2 && reclaimable() <= LEFT_VALUES);
+    }
+
+    #[test]
+    fn space_of_overwritten_large_values_is_freed_once_the_writes_have_ended() {
+        let dir = TestDataDir::new();
+        let mut values = Values::new(&dir);
+        values.write_every(2, VALUE_BYTES);
+        assert_eq!(values.run(1), VALUES + VALUES / 2);
+        assert!(values.run(7) <= VALUES + LEFT_VALUES);
+
+        let moved = || dir.store.state.ticker(Ticker::BlobDbGcBytesRelocated);
+        assert!(moved() <= 3 * VALUES * VALUE_BYTES, "{}", moved());
     }
 
     #[test]
@@ -355,7 +460,7 @@ mod tests {
         state.flush_through(state.sequence()).unwrap();
         assert!(stored() > FIELDS);
         write(2, created, None);
-        free_deleted(state, &CancellationToken::new()).unwrap();
+        merge(state, has_deletions, &CancellationToken::new()).unwrap();
         assert!(stored() < FIELDS, "{} records are left", stored());
     }
 }

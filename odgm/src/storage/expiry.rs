@@ -80,6 +80,15 @@ impl Sweep {
         if self.at.elapsed() < SWEEP_INTERVAL && !is_urgent {
             return Ok(());
         }
+        self.run(state, stop)
+    }
+
+    /// Compacts all expiring records. Blocks.
+    pub(super) fn run(
+        &mut self,
+        state: &StateDb,
+        stop: &CancellationToken,
+    ) -> Result<(), OdgmError> {
         let begun = Instant::now();
         state.flush_through(state.sequence())?;
         // The pending horizons may be an hour old. The second round makes the newest ones safe.
@@ -98,13 +107,8 @@ impl Sweep {
 
 /// Makes the pending horizons safe if they may be, and then reads the next ones.
 fn advance_horizons(state: &StateDb) -> Result<(), OdgmError> {
-    let property = |name: &str| state.db.property_int_value(name).ok().flatten();
     let flushed = *state.flushed.lock();
-    let is_safe = |sequence| {
-        flushed >= sequence
-            && (property("rocksdb.num-snapshots") == Some(0)
-                || property("rocksdb.oldest-snapshot-sequence") >= Some(sequence))
-    };
+    let is_safe = |sequence| flushed >= sequence && !state.has_snapshot_before(sequence);
     let mut pending = state.expiry.pending.lock();
     if let Some((sequence, horizons)) = &*pending {
         if !is_safe(*sequence) {

@@ -5,6 +5,7 @@
 //! applied entry.
 
 mod active_version;
+mod blob_collection;
 pub(crate) mod call_pages;
 pub(crate) mod class_throttles;
 pub(crate) mod cluster_identity;
@@ -18,6 +19,7 @@ mod disk_space;
 mod expiry;
 pub(crate) mod failure_latch;
 mod full_sync;
+mod garbage_estimate;
 mod group;
 mod horizon;
 pub(crate) mod key_encoding;

@@ -4,8 +4,10 @@
 //! of all groups wait for that. So small ranges are deleted key by key. Both kinds of deletion have
 //! the same result, so replicas may choose differently.
 
+use std::sync::atomic::Ordering;
+
 use oprc_types::limits::KIB;
-use rocksdb::WriteBatch;
+use rocksdb::{Range, WriteBatch};
 
 use super::key_encoding::prefix_end;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, read_within};
@@ -29,6 +31,16 @@ impl StateDb {
         } else if let Some(end) = prefix_end(prefix.clone()) {
             batch.delete_range_cf(family, prefix, end);
         }
+    }
+
+    /// Like [`Self::delete_all`], for the rows of an index. They count for no class, so this adds
+    /// their size to the estimate of the garbage.
+    pub(crate) fn delete_index_rows(&self, batch: &mut WriteBatch, prefix: Vec<u8>) {
+        let end = prefix_end(prefix.clone()).unwrap_or_default();
+        let sizes = self.db.get_approximate_sizes(&[Range::new(&prefix, &end)]);
+        let dropped = &self.garbage.dropped_bytes;
+        dropped.fetch_add(sizes.into_iter().sum(), Ordering::Relaxed);
+        self.delete_all(batch, prefix);
     }
 
     /// The keys that begin with `prefix`. `None` at the limit of the read, or after an error:

@@ -32,7 +32,14 @@ const RANGE_TOMBSTONES_MAX: usize = 256;
 /// small records, and the lookup of a few bytes could decompress a megabyte. `compaction.rs` frees
 /// the space of deleted ones.
 const BLOB_BYTES_MIN: u64 = 16 * 1024;
-const BLOB_FILE_BYTES: u64 = 32 * 1024 * 1024;
+pub(super) const BLOB_FILE_BYTES: u64 = 32 * 1024 * 1024;
+
+/// The sizes of a table file and of the first level are the defaults of `RocksDB`, unless the disk
+/// is small: see [`fit_compactions`].
+const TABLE_FILE_BYTES_MAX: u64 = 64 * MIB_U64;
+const FIRST_LEVEL_BYTES_MAX: u64 = 256 * MIB_U64;
+const COMPACTION_BYTES_MIN: u64 = 64 * MIB_U64;
+const FILES_PER_COMPACTION_MIN: u64 = 4;
 
 /// Flushes and compactions write their files back to the disk in pieces of this size, one at a
 /// time. Otherwise a whole file reaches the disk at once, and the fsync of the log waits behind it.
@@ -161,6 +168,16 @@ impl SharedOptions {
         );
         finish(options, &[&hint])
     }
+}
+
+/// Limits the table files that one compaction rewrites to about half of the disk reserve. The inputs
+/// of a compaction are deleted only at its end, so a larger one could fill the disk.
+pub(super) fn fit_compactions(options: &mut Options, reserve_bytes: u64) {
+    let bytes = COMPACTION_BYTES_MIN.max(reserve_bytes / 2);
+    options.set_max_compaction_bytes(bytes);
+    // A compaction of flushed files rewrites the whole first level.
+    options.set_max_bytes_for_level_base(bytes.min(FIRST_LEVEL_BYTES_MAX));
+    options.set_target_file_size_base(TABLE_FILE_BYTES_MAX.min(bytes / FILES_PER_COMPACTION_MIN));
 }
 
 /// Adds the options that the binding has no methods for: those of both databases, and `more`.

@@ -26,6 +26,7 @@ use super::data_dir::recreate;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
+use super::garbage_estimate::Garbage;
 use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, StateId, is_expiring};
@@ -61,6 +62,7 @@ pub(crate) struct StateDb {
     next_file: AtomicU64,
     pub(crate) counters: StateCounters,
     pub(crate) dense_deletions: DenseDeletions,
+    pub(crate) garbage: Garbage,
     /// Objects of all partitions.
     pub(crate) objects: Arc<ObjectCache>,
     /// The disk that also has the log.
@@ -82,7 +84,8 @@ impl StateDb {
         disk: DiskSpace,
         version: Arc<ActiveVersion>,
     ) -> Result<Self, OdgmError> {
-        let options = shared.state()?;
+        let mut options = shared.state()?;
+        rocksdb_options::fit_compactions(&mut options, disk.reserve_bytes());
         let expiry = Arc::new(ExpiryFilter::default());
         let filter = expiry.clone();
         let mut expiring = options.clone();
@@ -117,6 +120,7 @@ impl StateDb {
             next_file: AtomicU64::new(0),
             counters: StateCounters::default(),
             dense_deletions: DenseDeletions::default(),
+            garbage: Garbage::default(),
             objects: Arc::new(ObjectCache::new()),
             disk,
             usage: Arc::default(),
@@ -253,6 +257,22 @@ impl StateDb {
         rocksdb_options::cache_reads(&self.options)
     }
 
+    /// A numeric property of the main column family; 0 if the database cannot tell.
+    pub(super) fn property(&self, name: &str) -> u64 {
+        self.db.property_int_value(name).ok().flatten().unwrap_or(0)
+    }
+
+    /// A counter of the database since it was opened.
+    pub(super) fn ticker(&self, ticker: Ticker) -> u64 {
+        self.options.get_ticker_count(ticker)
+    }
+
+    /// Whether an open snapshot still sees the state before this sequence number.
+    pub(super) fn has_snapshot_before(&self, sequence: u64) -> bool {
+        self.property("rocksdb.num-snapshots") > 0
+            && self.property("rocksdb.oldest-snapshot-sequence") < sequence
+    }
+
     /// Bytes that are not in table files yet.
     pub(crate) fn buffered_bytes(&self) -> u64 {
         let expiring = self
@@ -314,6 +334,8 @@ impl StateDb {
         batch.delete_range_cf(self.family(true), start, end);
         self.write(batch)?;
         self.expiry.reset();
+        // Frees the space. The usage of the classes does not show that a generation was replaced.
+        self.dense_deletions.report(start.to_vec()..end.to_vec());
         Ok(())
     }
 

@@ -14,6 +14,7 @@ export function alerts(cluster) {
     ...cluster.suspended,
     ...(cluster.index_warnings ?? []),
     ...(cluster.exceeded_quotas ?? []),
+    ...(cluster.backlog_warnings ?? []),
     ...cluster.join_faults,
     ...cluster.worker_warnings,
   ];

@@ -157,6 +157,8 @@ pub enum Feature {
     TypedCalls,
     /// A deployment or rollback names each incompatible change that it accepts.
     AcceptedChanges,
+    /// The status of a host has its reclaimable disk space and its old message backlogs.
+    StorageStatus,
 }
 
 impl Feature {
@@ -188,6 +190,7 @@ impl Feature {
             | Self::ManifestExports
             | Self::TypedCalls
             | Self::AcceptedChanges
+            | Self::StorageStatus
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

@@ -300,6 +300,7 @@ impl Server {
             join_faults: self.mesh.join_faults(),
             workers: self.mesh.workers().into_iter().map(worker_status).collect(),
             reached_limits: self.odgm.reached_limits(),
+            storage: self.odgm.storage_status(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }

@@ -17,6 +17,40 @@ const COUNTED_BYTES_MAX: usize = 8 * MIB;
 /// Running tasks and waiting workflows after which the count of the inbox ends.
 const SKIPPED_JOBS_MAX: usize = 10_000;
 
+/// The class that receives the next message of a partition, and how long that message has waited,
+/// in milliseconds. `None` if no message is due, apart from those of running tasks.
+pub(crate) fn next_message_age(
+    stored: Messages<'_>,
+    now_ms: u64,
+) -> Result<Option<(String, u64)>, OdgmError> {
+    let end = keys::READY_MESSAGE.number(now_ms);
+    let due = stored.range(keys::READY_MESSAGE.0, &end).uncached();
+    let due = due.map(|key, value| Ok((keys::parse_at(key)?, decode::<ReadyRecord>(value)?)));
+    for entry in due.take(SKIPPED_JOBS_MAX) {
+        let (key, ready) = entry?;
+        if ready.job.is_some() && ready.lost_runs > 0 {
+            continue;
+        }
+        let Some(first) = stored.ready_message(key)? else {
+            continue;
+        };
+        // A message becomes ready only at the head of its queue, so the time in a long queue counts
+        // from the sending. Delays, retries and the steps of jobs are meant to come later.
+        let message = first.message;
+        let is_meant_later = message.delayed
+            || message.dead_letter_retries > 0
+            || ready.attempts > 0
+            || ready.job.is_some();
+        let since_ms = if is_meant_later {
+            key.at_ms
+        } else {
+            message.sent_ms
+        };
+        return Ok(Some((message.class, now_ms.saturating_sub(since_ms))));
+    }
+    Ok(None)
+}
+
 /// Numbers of stored messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct QueueDepths {
@@ -181,6 +215,36 @@ mod tests {
             ..bounded
         });
         assert_eq!((both.inbox, both.dead, both.ready_ms), (4, 2, Some(1)));
+    }
+
+    #[test]
+    fn age_of_the_next_message_includes_its_time_in_the_queue() {
+        let dir = TestDataDir::new();
+        let state = dir.state(PARTITION);
+        let age = |now_ms| next_message_age(Messages(&state), now_ms).unwrap();
+        let class = outgoing(PARTITION, "r", 0).message.class;
+        message_entry(&state, 1, 1_000, |messages| {
+            send(messages, ClassId(1), &outgoing(PARTITION, "later", 900_000)).unwrap();
+        });
+        assert_eq!(age(2_000), None);
+
+        message_entry(&state, 2, 2_000, |messages| {
+            for _ in 0..2 {
+                send(messages, ClassId(1), &outgoing(PARTITION, "r", 0)).unwrap();
+            }
+        });
+        assert_eq!(age(5_000), Some((class.clone(), 3_000)));
+
+        let ready = Messages(&state).ready_entries(ReadyKey::default()..ReadyKey::END, 1);
+        let settlement = SettleMessage {
+            key: ready.unwrap()[0].key,
+            action: SettleAction::Dead as i32,
+            ..SettleMessage::default()
+        };
+        message_entry(&state, 3, 70_000, |messages| {
+            settle(messages, &settlement).unwrap();
+        });
+        assert_eq!(age(72_000), Some((class, 70_000)));
     }
 
     #[test]

@@ -2,12 +2,40 @@
 
 use std::collections::BTreeMap;
 
-use oprc_types::wire::ClassStorage;
+use oprc_types::version::Feature;
+use oprc_types::wire::{ClassStorage, OldBacklog, StorageStatus};
 
+use crate::messaging::next_message_age;
 use crate::node::Odgm;
 use crate::partition::admission::class_storage;
 
+/// The status warns of a message that has waited this long.
+const OLD_BACKLOG_MS: u64 = 60_000;
+
 impl Odgm {
+    /// The reclaimable disk space and the old message backlogs of this host. `None` while the
+    /// cluster version lacks [`Feature::StorageStatus`].
+    pub fn storage_status(&self) -> Option<StorageStatus> {
+        let version = self.catalog().view().version();
+        version.has(Feature::StorageStatus).then(|| StorageStatus {
+            reclaimable_bytes: self.context.store.state.garbage.reclaimable_bytes(),
+            old_backlogs: self.old_backlogs(),
+        })
+    }
+
+    /// Checks the next message of each partition that this host leads.
+    fn old_backlogs(&self) -> Vec<OldBacklog> {
+        let mut partitions = self.partitions();
+        partitions.retain(|it| it.leader_term().is_ok() && it.state().usage().total().backlog > 0);
+        partitions
+            .iter()
+            // If the database cannot be read, the health of the host shows it.
+            .filter_map(|it| next_message_age(it.messages(), it.now_ms()).ok().flatten())
+            .filter(|(_, age_ms)| *age_ms >= OLD_BACKLOG_MS)
+            .map(|(class, age_ms)| OldBacklog { class, age_ms })
+            .collect()
+    }
+
     /// What a class stores on this host, with its limits. `None` if there is no such class.
     pub fn class_storage(&self, name: &str) -> Option<ClassStorage> {
         let catalog = &self.catalog.shared;

@@ -63,6 +63,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
         cluster.suspended,
         cluster.index_warnings,
         cluster.exceeded_quotas,
+        cluster.backlog_warnings,
         cluster.join_faults,
         cluster.worker_warnings,
     ];
@@ -211,12 +212,21 @@ fn host_table(cluster: &ClusterDocument) -> String {
             cell(host.processor_percent),
             cell(host.leads),
             cell(host.holds),
+            cell(host.reclaimable_bytes.map(|bytes| bytes / MIB_U64)),
             labels(host),
             cell(host.reason.as_ref()),
         ]
     };
     let header = [
-        "host", "zone", "state", "cpu %", "leads", "holds", "labels", "reason",
+        "host",
+        "zone",
+        "state",
+        "cpu %",
+        "leads",
+        "holds",
+        "reclaimable MiB",
+        "labels",
+        "reason",
     ];
     output::table(header, cluster.hosts.iter().map(row))
 }

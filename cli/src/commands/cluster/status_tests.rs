@@ -82,7 +82,7 @@ fn differing_replicas_are_named_with_what_to_do() {
 
 #[test]
 fn host_ids_are_abbreviated_without_ambiguity() {
-    let host = |id: &str, zone: &str| json!({ "id": id, "zone": zone, "state": "alive", "processor_percent": 35, "leads": 1, "holds": 1 });
+    let host = |id: &str, zone: &str| json!({ "id": id, "zone": zone, "state": "alive", "processor_percent": 35, "leads": 1, "holds": 1, "reclaimable_bytes": 12 << 20 });
     let replicas = json!([{ "host": "3f2a9c0000000000", "lag": 0 }, { "host": "3f2a910000000000", "lag": 12 }]);
     let placed =
         json!({ "leader": "3f2a910000000000", "term": 4, "applied": 90, "replicas": replicas });

@@ -95,8 +95,8 @@ pub use invocations::{
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, Finalize, Finalized, JoinFault, LeaderAnnouncement, Leadership, NodeStatus,
-    ReadCatalog, ReadStatus, RecordIssuer, ReplicaStatus, SetHost, SplitGroup, StalledReplica,
-    WorkerStatus,
+    OldBacklog, ReadCatalog, ReadStatus, RecordIssuer, ReplicaStatus, SetHost, SplitGroup,
+    StalledReplica, StorageStatus, WorkerStatus,
 };
 pub use objects::{
     AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,

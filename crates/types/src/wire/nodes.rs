@@ -244,6 +244,31 @@ pub struct NodeStatus {
     /// The workers whose announcements it receives.
     #[prost(message, repeated, tag = "52")]
     pub workers: Vec<WorkerStatus>,
+    /// Absent before `Feature::StorageStatus`.
+    #[prost(message, optional, tag = "53")]
+    pub storage: Option<StorageStatus>,
+}
+
+/// What a host stores although it should be gone. Needs `Feature::StorageStatus`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct StorageStatus {
+    /// An estimate of the disk space that deleted, overwritten and expired data still occupies.
+    #[prost(uint64, tag = "1")]
+    pub reclaimable_bytes: u64,
+    /// The classes whose messages wait unusually long, in the partitions that the host leads.
+    #[prost(message, repeated, tag = "2")]
+    pub old_backlogs: Vec<OldBacklog>,
+}
+
+/// A class whose messages wait unusually long. Needs `Feature::StorageStatus`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct OldBacklog {
+    /// The class that receives the messages.
+    #[prost(string, tag = "1")]
+    pub class: String,
+    /// How long the oldest message has waited.
+    #[prost(uint64, tag = "2")]
+    pub age_ms: u64,
 }
 
 /// A process that runs external functions and tasks.

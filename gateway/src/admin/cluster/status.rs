@@ -67,6 +67,9 @@ pub struct ClusterDocument {
     /// Classes that have reached their storage quota, or their limit of waiting messages or of
     /// outcomes, for each host.
     pub exceeded_quotas: Vec<String>,
+    /// Classes whose messages have waited for more than a minute, each with the remedy.
+    #[serde(default)]
+    pub backlog_warnings: Vec<String>,
     /// Endpoints in the `--join` of hosts and gateways to which these cannot connect, with the
     /// cause. The addresses of the hosts in `hosts` are left out.
     pub join_faults: Vec<String>,
@@ -115,6 +118,10 @@ pub struct HostDocument {
     /// absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processor_percent: Option<u32>,
+    /// An estimate of the disk space that deleted, overwritten and expired data still occupies;
+    /// absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reclaimable_bytes: Option<u64>,
     /// Its release of oprc, such as `0.1.0`; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -345,6 +352,7 @@ fn cluster_document(
         suspended: view.suspension_warnings(),
         index_warnings: index_warnings(view),
         exceeded_quotas: exceeded_quotas(reported),
+        backlog_warnings: backlog_warnings(reported),
         join_faults: Vec::new(),
         largest_consumers: Vec::new(),
         last_backup_ms: Some(view.backup_times().backup_ms).filter(|ms| *ms > 0),
@@ -419,6 +427,24 @@ fn exceeded_quotas(reported: &Reports) -> Vec<String> {
     }
     warnings.sort();
     warnings
+}
+
+/// A warning for each class with an old message backlog, with the highest age on any host.
+fn backlog_warnings(reported: &Reports) -> Vec<String> {
+    let mut oldest: BTreeMap<&str, u64> = BTreeMap::new();
+    let storages = reported.values().flat_map(|status| &status.storage);
+    for backlog in storages.flat_map(|storage| &storage.old_backlogs) {
+        let age_ms = oldest.entry(&backlog.class).or_default();
+        *age_ms = backlog.age_ms.max(*age_ms);
+    }
+    let warnings = oldest.into_iter().map(|(class, age_ms)| {
+        format!(
+            "class {class} has a message backlog, in which a message has waited for {} min: \
+             `oprc work ls {class}` shows the waiting work",
+            age_ms / 60_000
+        )
+    });
+    warnings.collect()
 }
 
 /// The group and the host of each stalled replica.
@@ -504,6 +530,7 @@ fn host_document(
         leads: status.map(|_| leads),
         holds: status.map(|status| status.replicas.len()),
         processor_percent: status.and_then(|status| status.processor_percent),
+        reclaimable_bytes: status.and_then(|it| Some(it.storage.as_ref()?.reclaimable_bytes)),
         version: status.and_then(|status| non_empty(status.version.clone())),
         cluster_version: node.cluster_version,
         conditions: conditions(status, None)

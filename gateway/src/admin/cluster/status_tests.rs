@@ -394,3 +394,34 @@ fn stalled_replicas_of_a_stuck_leader_are_ignored() {
     }));
     assert!(!cluster.partitions[0].status.replicas[0].stalled);
 }
+
+#[test]
+fn reclaimable_bytes_and_the_oldest_backlog_of_each_class_are_shown() {
+    use oprc_types::wire::{OldBacklog, StorageStatus};
+
+    let backlog = |(class, age_ms): (&str, u64)| OldBacklog {
+        class: class.to_owned(),
+        age_ms,
+    };
+    let ages = [("Order", 200_000), ("Mail", 61_000), ("Order", 70_000)];
+    let cluster = with_second_report(Some(NodeStatus {
+        storage: Some(StorageStatus {
+            reclaimable_bytes: 7,
+            old_backlogs: ages.map(backlog).into(),
+        }),
+        ..NodeStatus::default()
+    }));
+    let reclaimable = [0, 1].map(|host| cluster.hosts[host].reclaimable_bytes);
+    assert_eq!(reclaimable, [None, Some(7)]);
+    let [mail, order] = &cluster.backlog_warnings[..] else {
+        panic!("{:?}", cluster.backlog_warnings);
+    };
+    assert!(
+        mail.contains("class Mail") && mail.contains("1 min"),
+        "{mail}"
+    );
+    assert!(
+        order.contains("class Order") && order.contains("3 min"),
+        "{order}"
+    );
+}

@@ -1,5 +1,6 @@
 //! Converts and validates the arguments, the result and the errors of a call. That counts for its
-//! `cpu_ms`, and leaves the thread of the request if the value is large.
+//! `cpu_ms`, and leaves the thread of the request if the value is large. The validation of a
+//! large value ends when the call has no processor time left.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use wasmtime::component::Val;
 
 use super::functions::ExportedFunction;
 use crate::instance::{INLINE_BYTES_MAX, StoreData, arguments_bytes_max, payload_bytes_max};
-use crate::value::{ArgumentMemory, CallOutput, Signature};
+use crate::value::{ArgumentMemory, CallOutput, Signature, validate_within};
 
 /// What each part of a WIT value counts for.
 const PART_BYTES: usize = 4;
@@ -79,8 +80,11 @@ impl ExportedFunction {
             return Ok(work(&self.signature));
         }
         let signature = Arc::clone(&self.signature);
+        // After this time, `run_native` returns `cpu-limit` in place of the output.
+        let time = data.execution_time.left(&data.call);
+        let work = move || validate_within(time, || work(&signature));
         // boxed, so that the futures of other calls stay small
-        let (output, _) = Box::pin(data.run_native(0, move || work(&signature))).await?;
+        let (output, _) = Box::pin(data.run_native(0, work)).await?;
         Ok(output)
     }
 }

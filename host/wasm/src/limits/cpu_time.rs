@@ -112,6 +112,12 @@ impl ExecutionTime {
         call.cpu_time() * self.section().map_or(1, |section| section.factor)
     }
 
+    /// Returns the part of [`Self::limit`] that is not used yet. Call it from within a poll.
+    pub(crate) fn left(&self, call: &CallContext) -> Duration {
+        let earlier = self.section().map_or(Duration::ZERO, |it| it.earlier);
+        (earlier + self.limit(call)).saturating_sub(self.used())
+    }
+
     fn section(&self) -> Option<Section> {
         *self.section.lock()
     }

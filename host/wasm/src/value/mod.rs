@@ -35,6 +35,7 @@ mod state_schema;
 mod string_formats;
 #[cfg(test)]
 mod tests;
+mod time_limit;
 mod type_names;
 mod type_text;
 mod validation;
@@ -50,6 +51,7 @@ pub(crate) use json_to_wit::{ArgumentMemory, json_value};
 pub use signature::NOTHING_WRITTEN;
 pub use signature::{CallOutput, too_large};
 pub(crate) use signature::{Signature, bytes_output, handler_error};
+pub(crate) use time_limit::validate_within;
 pub(crate) use type_names::TypeNames;
 pub(crate) use type_text::parse_type;
 pub(crate) use wit_to_json::list_bytes;

@@ -22,6 +22,7 @@ use super::json_outline::{DEPTH_MAX, Outline};
 use super::json_text::{JsonString, ValueError, describe, excerpt};
 use super::path::ValuePath;
 use super::string_formats::check_format;
+use super::time_limit;
 
 /// The work that any validation may do. A recursive union whose branches look alike would
 /// otherwise take exponential time.
@@ -30,6 +31,8 @@ const WORK_BASE: usize = MIB;
 const WORK_PER_BYTE: usize = 32;
 /// What the visit of a value counts for, besides the bytes of a scalar.
 const WORK_PER_VALUE: usize = 8;
+/// The work between two checks of the [`time_limit`], which takes less than a millisecond.
+const WORK_PER_TIME_CHECK: usize = 16 * KIB;
 /// A number without an exponent and with no more characters is within the range of a double.
 const DOUBLE_DIGITS: usize = 308;
 /// The memory of a compiled `pattern`.
@@ -399,7 +402,7 @@ impl<'a> Validation<'a> {
         let visited = self.outline.children(json).try_for_each(|(name, child)| {
             let is_scalar = !child.starts_with(['[', '{']);
             let work = WORK_PER_VALUE + name.len() + if is_scalar { child.len() } else { 0 };
-            self.work_left = self.work_left.saturating_sub(work);
+            self.spend(work);
             if self.work_left == 0 {
                 return Err(too_deep());
             }
@@ -412,6 +415,16 @@ impl<'a> Validation<'a> {
         });
         self.depth -= 1;
         visited
+    }
+
+    /// Subtracts `work` from `work_left`, which becomes zero at the [`time_limit`].
+    fn spend(&mut self, work: usize) {
+        let is_check_due = self.work_left % WORK_PER_TIME_CHECK < work;
+        self.work_left = if is_check_due && time_limit::is_over() {
+            0
+        } else {
+            self.work_left.saturating_sub(work)
+        };
     }
 }
 
@@ -517,6 +530,8 @@ fn mismatch(json: &str, schema: &Schema, path: &ValuePath<'_>, note: &str) -> Va
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     /// The work for 10,000 numbers inside `depth` arrays of a recursive type.
@@ -541,6 +556,29 @@ mod tests {
             .check(&text, &schema, &ValuePath::root("value"))
             .unwrap();
         before - validation.work_left
+    }
+
+    #[test]
+    fn validation_ends_at_its_time_limit() {
+        let text = format!("[{}0]", "0,".repeat(99_999));
+        let (definitions, patterns) = (Definitions::new(), Patterns::new());
+        let outline = Outline::new(&text);
+        let visit_items = || {
+            let mut validation = Validation::new(&definitions, &patterns, &outline);
+            let path = ValuePath::root("value");
+            let mut visited = 0;
+            let checked = validation.children(&text, &path, |_, _, _| {
+                visited += 1;
+                Ok(())
+            });
+            (checked.is_ok(), visited)
+        };
+
+        let (is_ok, visited) = time_limit::validate_within(Duration::ZERO, visit_items);
+        assert!(!is_ok && visited <= WORK_PER_TIME_CHECK / WORK_PER_VALUE);
+        assert_eq!(visit_items(), (true, 100_000), "the limit has ended");
+        let in_time = time_limit::validate_within(Duration::from_mins(1), visit_items);
+        assert_eq!(in_time, (true, 100_000));
     }
 
     #[test]

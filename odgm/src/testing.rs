@@ -32,6 +32,15 @@ use crate::storage::key_layout::StateId;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::{ReplicaState, Store, put_generation};
 
+/// Lets a test without a runtime read a page or a count.
+pub(crate) trait Finish: Future + Sized {
+    fn finish(self) -> Self::Output {
+        futures::executor::block_on(self)
+    }
+}
+
+impl<F: Future> Finish for F {}
+
 /// An open data directory, deleted when it is dropped.
 pub(crate) struct TestDataDir {
     pub(crate) poison: Poison,

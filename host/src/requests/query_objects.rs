@@ -6,7 +6,9 @@
 //! returns, and those whose rows no deployment has prepared. A scan depends on all objects, and so
 //! does any query if the configuration or the code of the upgrade differs from that of its dry run.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use oprc_odgm::{Extent, OdgmError, Partition, QueryReader, Read, Span, conflict};
@@ -15,6 +17,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{Consistency, QueryCount, QueryObjects, QueryPage, QueryPurpose};
 use oprc_wasm::call_deadline;
+use oprc_wasm::fair_queue::Work;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::checks::{class_number, known_class, page_limit};
@@ -48,18 +51,21 @@ struct LogRead<T> {
 /// A page or a count.
 trait QueryResult: Sized + Send + 'static {
     /// Reads it from a snapshot. `None` if the index is not built, or a scan exceeds its limits.
-    fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError>;
+    fn read(
+        reader: &QueryReader,
+        query: &QueryObjects,
+    ) -> impl Future<Output = Result<Option<Self>, OdgmError>> + Send;
 
     /// The ids of the objects whose fields or versions it has.
     fn objects(&self) -> Vec<String>;
 }
 
 impl QueryResult for QueryPage {
-    fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
+    async fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
         let limit = query.limit as usize;
         match query.purpose() {
-            QueryPurpose::Objects | QueryPurpose::IndexState => reader.query(query, limit),
-            QueryPurpose::Keys => reader.keys(query, limit),
+            QueryPurpose::Objects | QueryPurpose::IndexState => reader.query(query, limit).await,
+            QueryPurpose::Keys => reader.keys(query, limit).await,
             QueryPurpose::Probe(probe) => {
                 let holders = reader.holders(&query.index, probe)?;
                 Ok(holders.map(|items| Self {
@@ -76,8 +82,8 @@ impl QueryResult for QueryPage {
 }
 
 impl QueryResult for QueryCount {
-    fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
-        reader.count(query)
+    async fn read(reader: &QueryReader, query: &QueryObjects) -> Result<Option<Self>, OdgmError> {
+        reader.count(query).await
     }
 
     fn objects(&self) -> Vec<String> {
@@ -279,12 +285,15 @@ impl GroupQuery<'_> {
         self.others.retain(|other| reader.includes(other.id()));
         let (found, extent) = match prepare_read(turns, name, &reader, &mut self.query)? {
             Some(outdated) => (Err(OdgmError::Outdated(outdated)), reader.into_extent()),
-            None if let Some(found) = reader.if_short(&self.query, T::read) => {
+            None if let Some(found) = read_short::<T>(turns, name, &reader, &self.query).await => {
                 (found, reader.into_extent())
             }
             None => {
                 let query = self.query.clone();
-                let read_long = move || (reader.read_long(&query, T::read), reader.into_extent());
+                let read_long = move || {
+                    let found = QueryReader::read_long(&query, T::read(&reader, &query));
+                    (found, reader.into_extent())
+                };
                 scan(turns, name, self.deadline, read_long).await?
             }
         };
@@ -306,6 +315,26 @@ impl GroupQuery<'_> {
             found => Ok(Some((found?, extent))),
         }
     }
+}
+
+/// Reads a result on the threads of the runtime. `None` if the query is not
+/// [short](QueryReader::if_short).
+///
+/// Most queries end within their first piece, which is read at once. Each further piece is a step
+/// in the fair queue.
+async fn read_short<T: QueryResult>(
+    turns: &TurnExecutor,
+    class: &ClassName,
+    reader: &QueryReader,
+    query: &QueryObjects,
+) -> Option<Result<Option<T>, OdgmError>> {
+    let read = pin!(T::read(reader, query));
+    let mut read = pin!(reader.if_short(query, read));
+    if let Poll::Ready(found) = futures::poll!(read.as_mut()) {
+        return found;
+    }
+    let queue = turns.classes.runtime.fair_queue();
+    queue.flow(class, Work::Queries).run(read).await
 }
 
 /// Makes a query read the index of the current state version. If the query cannot use

@@ -20,7 +20,7 @@ use super::keys::is_about_elements;
 use super::own_writes::QueriedObject;
 use super::query_rows::{QueriedPartition, check_none_outdated};
 use crate::error::OdgmError;
-use crate::storage::read_meter;
+use crate::storage::read_meter::{self, Pieces};
 
 /// What a group counts for the size of a response, beside its values.
 const GROUP_BYTES: usize = 32;
@@ -222,10 +222,11 @@ impl<'q> Aggregator<'q> {
     }
 
     /// The groups for the response, and the number of objects that were read for their values.
-    pub(super) fn finish(
+    pub(super) async fn finish(
         self,
         class: ClassId,
         partitions: &[QueriedPartition],
+        mut pieces: Pieces,
     ) -> Result<(Vec<GroupTotals>, u64), OdgmError> {
         let mut objects_read = 0;
         let mut outdated = Vec::new();
@@ -263,6 +264,7 @@ impl<'q> Aggregator<'q> {
                 maxima: minima.split_off(self.wanted.minima.len()),
                 minima,
             });
+            pieces.yield_if_due().await;
         }
         check_none_outdated(outdated)?;
         Ok((groups, objects_read))

@@ -10,7 +10,7 @@ use super::aggregates::{Aggregator, Source};
 use super::candidates::Candidates;
 use super::query_rows::{QueriedPartition, Row, RowMerge, parse_row};
 use crate::error::OdgmError;
-use crate::storage::read_meter;
+use crate::storage::read_meter::{self, Pieces};
 
 /// A count ends its step when it has read this many bytes.
 const COUNT_STEP_BYTES_MAX: u64 = 16 * MIB as u64;
@@ -21,6 +21,7 @@ pub(super) struct CountStep<'q> {
     pub(super) candidates: Candidates<'q>,
     pub(super) aggregator: Option<Aggregator<'q>>,
     pub(super) count: u64,
+    pub(super) pieces: Pieces,
     rows: u32,
     /// The [`read_meter::bytes_read`] at which the step ends.
     bytes_end: u64,
@@ -34,6 +35,7 @@ impl<'q> CountStep<'q> {
             candidates: Candidates::new(class, query)?,
             aggregator: (aggregates.map(|it| Aggregator::new(query, it))).transpose()?,
             count: 0,
+            pieces: Pieces::begin(),
             rows: 0,
             bytes_end: read_meter::bytes_read() + COUNT_STEP_BYTES_MAX,
         })
@@ -50,7 +52,7 @@ impl<'q> CountStep<'q> {
 
     /// Counts rows of the `merged` partitions until the step is over. Returns the position of the
     /// last row, which is empty if no more follow.
-    pub(super) fn count(
+    pub(super) async fn count(
         &mut self,
         rows: &mut RowMerge<'_>,
         partitions: &[QueriedPartition],
@@ -69,6 +71,7 @@ impl<'q> CountStep<'q> {
             if let Some(last) = last.filter(|_| rows.first().is_some()) {
                 return Ok(last);
             }
+            self.pieces.yield_if_due().await;
         }
         Ok(Vec::new())
     }

@@ -16,8 +16,10 @@ use super::*;
 use crate::index::keys::MAIN_SECTION;
 use crate::index::query::QueryReader;
 use crate::records::{AppliedRecord, Change, LogIdRecord, PurgeClass};
-use crate::testing::{TestDataDir, applied, commit};
+use crate::testing::{Finish as _, TestDataDir, applied, commit};
 
+#[path = "pieces_tests.rs"]
+mod pieces;
 #[path = "rules_tests.rs"]
 mod rules;
 
@@ -111,6 +113,7 @@ fn find(
     loop {
         let indexed = QueryReader::snapshot(ClassId(1), state, &[])
             .query(&query, PAGE_ITEMS)
+            .finish()
             .unwrap()?;
         let (page, more) = (indexed.items.clone(), indexed.more);
         let scan = QueryObjects {
@@ -119,6 +122,7 @@ fn find(
         };
         let scanned = QueryReader::snapshot(ClassId(1), state, &[])
             .query(&scan, PAGE_ITEMS)
+            .finish()
             .unwrap();
         assert_eq!(
             scanned,
@@ -248,6 +252,7 @@ fn page_has_whole_values_and_ends_after_their_limit() {
     let page = |query: &QueryObjects| {
         let page = QueryReader::snapshot(ClassId(1), &state, &[])
             .query(query, 10)
+            .finish()
             .unwrap()
             .unwrap();
         let found = page.items.into_iter().map(|found| {
@@ -273,6 +278,7 @@ fn page_has_whole_values_and_ends_after_their_limit() {
     assert_eq!(page(&query), (vec![object("b", "x y")], true));
     let last = QueryReader::snapshot(ClassId(1), &state, &[])
         .query(&query, 1)
+        .finish()
         .unwrap();
     assert_eq!(last.unwrap().items[0].fields[1].value, large);
 }
@@ -301,7 +307,7 @@ fn page_of_several_partitions_has_a_limited_size_of_values() {
             others.push(state);
         }
         let reader = QueryReader::snapshot(ClassId(1), &states[0], &others);
-        let page = reader.query(&query, 100).unwrap().unwrap();
+        let page = reader.query(&query, 100).finish().unwrap().unwrap();
         let found = (page.items.len() as u64, page.more);
         assert_eq!(found, (items, true), "{partitions}");
     }
@@ -321,6 +327,7 @@ fn count_ends_at_its_limit() {
     assert_eq!(
         QueryReader::snapshot(ClassId(1), &state, &[])
             .count(&query)
+            .finish()
             .unwrap(),
         None,
         "it is not built"
@@ -341,7 +348,9 @@ fn count_ends_at_its_limit() {
     }
     write(&state, 3, batch);
     let count = |query: &QueryObjects| {
-        let counted = QueryReader::snapshot(ClassId(1), &state, &[]).count(query);
+        let counted = QueryReader::snapshot(ClassId(1), &state, &[])
+            .count(query)
+            .finish();
         let counted = counted.unwrap().unwrap();
         (counted.count, counted.last)
     };
@@ -380,6 +389,7 @@ fn scanned(state: &ReplicaState) -> Option<u64> {
     };
     QueryReader::snapshot(ClassId(1), state, &[])
         .count(&query)
+        .finish()
         .unwrap()
         .map(|counted| counted.count)
 }
@@ -526,7 +536,9 @@ fn first_lists_of_a_built_index_are_noticed() {
                 .to_vec(),
             ..QueryObjects::default()
         };
-        let counted = QueryReader::snapshot(ClassId(1), &state, &[]).count(&whole);
+        let counted = QueryReader::snapshot(ClassId(1), &state, &[])
+            .count(&whole)
+            .finish();
         assert!(matches!(counted, Err(OdgmError::Query(_))));
 
         let longer = commit("b", tag, Change::Merge, &[("x", Some(long.as_str()))]);
@@ -555,7 +567,12 @@ fn query_sees_the_indexes_of_its_snapshot() {
     let uncached = reader();
     define(&state, 4, 2, &[]);
 
-    let counts = [defined, built, uncached, reader()]
-        .map(|reader| reader.count(&query).unwrap().map(|counted| counted.count));
+    let counts = [defined, built, uncached, reader()].map(|reader| {
+        reader
+            .count(&query)
+            .finish()
+            .unwrap()
+            .map(|counted| counted.count)
+    });
     assert_eq!(counts, [None, Some(1), Some(1), None]);
 }

@@ -19,7 +19,7 @@ use crate::records::{
     PrepareRows, TriedUpgrade,
 };
 use crate::storage::ReplicaState;
-use crate::testing::{TestDataDir, apply_at, commit};
+use crate::testing::{Finish as _, TestDataDir, apply_at, commit};
 
 const CLASS: ClassId = ClassId(1);
 
@@ -128,8 +128,14 @@ impl Class {
             other => panic!("{other}"),
         };
         let reader = QueryReader::snapshot(CLASS, &self.state, &[]);
-        let count = reader.count(&query).map(|count| count.unwrap().count);
-        let page = reader.query(&query, 10).map(|page| page.unwrap().items);
+        let count = reader
+            .count(&query)
+            .finish()
+            .map(|count| count.unwrap().count);
+        let page = reader
+            .query(&query, 10)
+            .finish()
+            .map(|page| page.unwrap().items);
         let ids = page.map(|page| page.into_iter().map(|found| found.object.id).collect());
         (count.map_err(outdated), ids.map_err(outdated))
     }

@@ -5,11 +5,16 @@
 //! fields, or if its row has no version. A count reads an object only if a field may have expired,
 //! or for aggregated fields that the index lacks. Both also read the [`super::candidates`] that
 //! their rows cannot decide.
+//!
+//! Pages and counts are read in [`Pieces`]. Their futures never wait, and only yield between the
+//! pieces. Drive them with [`QueryReader::if_short`] or [`QueryReader::read_long`].
 
 use std::iter::once;
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures::executor::block_on;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::{
@@ -30,7 +35,7 @@ use crate::objects::reader::Reader;
 use crate::records::ClassIndexes;
 use crate::storage::ReplicaState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
-use crate::storage::read_meter::{self, LOOKUP_BYTES, read_within};
+use crate::storage::read_meter::{self, LOOKUP_BYTES, Pieces, read_in_pieces, read_within};
 
 /// About what the read meter counts for each row that a search compares.
 const SEEK_BYTES: u64 = LOOKUP_BYTES as u64 + 64;
@@ -141,25 +146,24 @@ impl QueryReader {
             .any(|it| it.reader.space().partition() == partition)
     }
 
-    /// Calls `read`, unless the query turns out to take long. It then belongs on a thread that may
+    /// Drives `read`, unless the query turns out to take long. It then belongs on a thread that may
     /// block: a scan always, a search if many objects have only some of its words, a query that
     /// reads many objects or ranges, and any query if many expired fields are not deleted yet.
-    pub fn if_short<T>(
+    pub async fn if_short<F: Future>(
         &self,
         query: &QueryObjects,
-        read: impl FnOnce(&Self, &QueryObjects) -> T,
-    ) -> Option<T> {
+        read: Pin<&mut F>,
+    ) -> Option<F::Output> {
+        if query.is_scan {
+            return None;
+        }
         let is_open_ended = query.is_search()
             || query.alternatives().is_some()
             || query.listed.is_some()
             || !query.compared.is_empty();
-        if query.is_scan {
-            None
-        } else if is_open_ended || self.has_expiry_rows(query) {
-            read_within(SHORT_SEARCH_ROWS_MAX * SEEK_BYTES, || read(self, query))
-        } else {
-            Some(read(self, query))
-        }
+        let bytes_max = (is_open_ended || self.has_expiry_rows(query))
+            .then_some(SHORT_SEARCH_ROWS_MAX * SEEK_BYTES);
+        read_in_pieces(bytes_max, read).await
     }
 
     fn has_expiry_rows(&self, query: &QueryObjects) -> bool {
@@ -170,20 +174,19 @@ impl QueryReader {
         query.index.has_rules() && self.partitions.iter().any(may_have)
     }
 
-    /// Calls `read` for a query that is not [short](Self::if_short).
+    /// Blocks this thread on `read`, for a query that is not [short](Self::if_short).
     ///
     /// # Errors
     /// Those of `read`; [`OdgmError::Query`] beyond about [`SEARCH_ROWS_MAX`].
     pub fn read_long<T>(
-        &self,
         query: &QueryObjects,
-        read: impl FnOnce(&Self, &QueryObjects) -> Result<T, OdgmError>,
+        read: impl Future<Output = Result<T, OdgmError>>,
     ) -> Result<T, OdgmError> {
         if query.is_scan {
-            return read(self, query);
+            return block_on(read);
         }
         let bytes_max = SEARCH_ROWS_MAX * SEEK_BYTES;
-        read_within(bytes_max, || read(self, query)).unwrap_or_else(|| {
+        read_within(bytes_max, || block_on(read)).unwrap_or_else(|| {
             if !query.compared.is_empty() || query.listed.is_some() {
                 let detail = format!("the query reads more than {bytes_max} bytes of objects");
                 let hint = "let it examine fewer objects, or compare smaller fields";
@@ -211,7 +214,7 @@ impl QueryReader {
     /// # Errors
     /// [`OdgmError::Outdated`] if objects may belong to the result after their upgrade, or do. The
     /// database cannot be read.
-    pub fn query(
+    pub async fn query(
         &self,
         query: &QueryObjects,
         items: usize,
@@ -227,6 +230,7 @@ impl QueryReader {
         let mut candidates = Candidates::new(self.class, query)?;
         let mut page = Vec::new();
         let mut value_bytes = 0;
+        let mut pieces = Pieces::begin();
         while page.len() + candidates.outdated.len() < items
             && value_bytes < value_bytes_max
             && candidates.examined() <= FILTER_OBJECTS_MAX
@@ -238,6 +242,7 @@ impl QueryReader {
                 page.push(found);
             }
             rows.advance()?;
+            pieces.yield_if_due().await;
         }
 
         let page = QueryPage {
@@ -294,7 +299,7 @@ impl QueryReader {
     /// # Errors
     /// [`OdgmError::Outdated`] if objects may belong to the result after their upgrade. The
     /// database cannot be read.
-    pub fn count(&self, query: &QueryObjects) -> Result<Option<QueryCount>, OdgmError> {
+    pub async fn count(&self, query: &QueryObjects) -> Result<Option<QueryCount>, OdgmError> {
         self.check_none_stale(query)?;
         let wanted = IndexRanges::of(query)?;
         let mut step = CountStep::new(self.class, query)?;
@@ -314,7 +319,10 @@ impl QueryReader {
             let Some(mut rows) = RowMerge::open(partitions, self.class, query, &wanted)? else {
                 return Ok(None);
             };
-            counted.last = step.count(&mut rows, &self.partitions, &merged)?.into();
+            counted.last = step
+                .count(&mut rows, &self.partitions, &merged)
+                .await?
+                .into();
             rows_read += rows.rows_read();
             has_undecided |= rows.has_undecided();
             match rows.first() {
@@ -327,13 +335,16 @@ impl QueryReader {
             mut candidates,
             aggregator,
             count,
+            pieces,
             ..
         } = step;
         counted.count = count;
         counted.examined = candidates.examined();
         counted.expires_in_ms = candidates.expires_in_ms;
         if let Some(aggregator) = aggregator.filter(|_| candidates.outdated.is_empty()) {
-            let (groups, objects_read) = aggregator.finish(self.class, &self.partitions)?;
+            let (groups, objects_read) = aggregator
+                .finish(self.class, &self.partitions, pieces)
+                .await?;
             counted.groups = groups;
             candidates.objects_read += objects_read;
         }

@@ -40,11 +40,14 @@ fn found(state: &ReplicaState, index: &Index, condition: &str) -> Result<Vec<Str
     };
     let reader = || QueryReader::snapshot(ClassId(1), state, &[]).at(NOW_MS);
     let ids = |query: &QueryObjects| -> Result<Vec<String>, OdgmError> {
-        let page = reader().query(query, 100)?.unwrap().items;
+        let page = reader().query(query, 100).finish()?.unwrap().items;
         Ok(page.into_iter().map(|item| item.object.id).collect())
     };
     let indexed = ids(&query)?;
-    assert_eq!(reader().count(&query)?.unwrap().count, indexed.len() as u64);
+    assert_eq!(
+        reader().count(&query).finish()?.unwrap().count,
+        indexed.len() as u64
+    );
     let scan = QueryObjects {
         is_scan: true,
         ..query

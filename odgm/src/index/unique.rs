@@ -15,6 +15,7 @@ use super::query::QueryReader;
 use super::query_ranges::IndexRanges;
 use super::query_rows::{RowMerge, parse_row};
 use crate::error::OdgmError;
+use crate::storage::read_meter::Pieces;
 
 /// The key of an object in a unique index. `value` returns the content of a field. `None` if a
 /// value is missing, which exempts the object.
@@ -105,7 +106,11 @@ impl QueryReader {
     ///
     /// # Errors
     /// [`OdgmError::Query`] if an expiry could make a duplicate. The database cannot be read.
-    pub fn keys(&self, query: &QueryObjects, items: usize) -> Result<Option<QueryPage>, OdgmError> {
+    pub async fn keys(
+        &self,
+        query: &QueryObjects,
+        items: usize,
+    ) -> Result<Option<QueryPage>, OdgmError> {
         if query.after.is_empty() {
             self.check_expiries(query)?;
         }
@@ -114,6 +119,7 @@ impl QueryReader {
             return Ok(None);
         };
         let mut page = Vec::new();
+        let mut pieces = Pieces::begin();
         while page.len() < items
             && let Some(row) = rows.first()
         {
@@ -127,6 +133,7 @@ impl QueryReader {
                 ..QueryMatch::default()
             });
             rows.advance()?;
+            pieces.yield_if_due().await;
         }
         Ok(Some(QueryPage {
             items: page,

@@ -61,6 +61,7 @@ async fn by_size(partition: &Partition, class: &Class) -> Vec<String> {
             if let Some(found) = partition
                 .query_reader(class.id, &[], Consistency::Stale)
                 .query(&query, 2 * OBJECTS)
+                .await
                 .unwrap()
             {
                 return (found.items, found.more);

@@ -1,5 +1,5 @@
 //! A class that uses all slots of a host that it can get leaves some for others: for calls,
-//! messages and deployments.
+//! messages and deployments. The callers of a class take turns on its processors.
 
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{Call, Class, Kind, Reply, Server, eventually, guests, heavy_components, run};
@@ -7,6 +7,7 @@ use oprc_types::error::Code;
 use serde_json::json;
 use tokio::task::JoinSet;
 
+use crate::access::authorization::{closed, key};
 use crate::messaging::async_invocations::{accepted, decided, later};
 
 const LONG_TURNS: &str = "[class.limits]\nwall_ms = 60000";
@@ -119,5 +120,34 @@ fn slow_compilations_leave_slots_for_another_class() {
             detail["detail"].as_str().unwrap().contains("class Greedy"),
             "{detail}"
         );
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn call_passes_the_queued_calls_of_another_caller() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let limits = format!("{LONG_TURNS}\ncpu_ms = 10000");
+        let class = Class::deploy(&root, "Shop", guests::prober(), &limits).await;
+        let scopes = ["call", "write"].map(|action| format!("{action}:{}", class.name));
+        let (busy, quiet) = (key(&root, &scopes).await.1, key(&root, &scopes).await.1);
+        let burn = |class: &Class, id: usize| {
+            let call = class.object(format!("o{id}")).method("burn");
+            call.json(&json!({ "ms": 30 })).send()
+        };
+
+        let busy = class.through(&busy.multiplexed().await);
+        let mut queued: JoinSet<_> = (0..STREAMS).map(|id| burn(&busy, id)).collect();
+        for _ in 0..10 {
+            queued.join_next().await.unwrap().unwrap().ok();
+        }
+        burn(&class.through(&quiet), STREAMS).await.ok();
+        while let Some(reply) = queued.try_join_next() {
+            reply.unwrap().ok();
+        }
+        let passed = queued.len();
+        assert!(passed > STREAMS / 2, "it has passed only {passed} calls");
     });
 }

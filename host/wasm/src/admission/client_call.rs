@@ -242,7 +242,7 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::fair_queue::{FairQueue, Work};
+    use crate::fair_queue::{Call, FairQueue, Work};
 
     thread_local! {
         static QUEUE: FairQueue = FairQueue::new(1);
@@ -258,12 +258,12 @@ mod tests {
         let class = ClassName::parse("A").unwrap();
         let method = &MethodName::parse("m").unwrap();
         let guard = arrivals.add(&class, method, begun + PATIENT).ok()?;
-        let work = Work::Call {
-            method,
-            running_max: 1,
-            caller: "",
+        let place = Call {
+            caller: 0,
             object: 0,
+            running_max: 1,
         };
+        let work = Work::Start(method, place);
         let flow = QUEUE.with(|queue| queue.flow(&class, work));
         let run = async {
             let mut processor = guard.call().profile.processor(flow).await;

@@ -2,8 +2,8 @@
 //! would delay all other tasks.
 //!
 //! Work is divided into steps, and each step belongs to a [`Flow`]. The processor time is shared
-//! equally among classes, within a class among its [kinds of work](Work), and for a method among
-//! callers and then objects. [`flow_tree`] decides the order.
+//! equally among classes, within a class among its [kinds of work](Work), and for calls among their
+//! callers and then their objects. [`flow_tree`] decides the order.
 //!
 //! One task releases the steps, a short round at a time. The task yields after each round, so the
 //! next round begins when the threads have run the released steps and polled the network. Nothing
@@ -44,16 +44,25 @@ pub enum Work<'a> {
     Messages,
     /// Reads many rows for a query.
     Queries,
-    /// Runs a costly method for a client.
-    Call {
-        method: &'a MethodName,
-        /// How many calls of the method compute at a time. With all of them in progress, each
-        /// would end late under overload.
-        running_max: usize,
-        caller: &'a str,
-        /// See [`flow_key`].
-        object: u64,
-    },
+    /// Starts a costly method for a client, and runs it until it first waits.
+    Start(&'a MethodName, Call),
+    /// Continues a guest that has used up its first time slice.
+    Continue(Call),
+    /// The same for the recovery of a turn. Behind new calls, it could exceed its time in each
+    /// attempt.
+    Recover(Call),
+}
+
+/// The place of a call among the other calls of its kind.
+#[derive(Debug, Clone, Copy)]
+pub struct Call {
+    /// The [`flow_key`] of its caller.
+    pub(crate) caller: u64,
+    /// The [`flow_key`] of its object.
+    pub(crate) object: u64,
+    /// How many of these calls run at a time. With all of them in progress, each would end late
+    /// under overload.
+    pub(crate) running_max: usize,
 }
 
 /// The queue of one host. Clones refer to the same queue.
@@ -86,6 +95,8 @@ pub struct Flow(Arc<OpenFlow>);
 struct OpenFlow {
     queue: FairQueue,
     node: NodeId,
+    /// The runtime of requests. A step can end on a thread of lower priority.
+    runtime: Handle,
 }
 
 /// A step that runs. Dropping it charges `cost` to its flow.
@@ -114,51 +125,58 @@ impl FairQueue {
         }))
     }
 
-    /// Opens a flow. It shares its time with the open flows that have the same arguments.
+    /// Opens a flow, on the runtime of requests. It shares its time with the open flows that have the same arguments.
     pub fn flow(&self, class: &ClassName, work: Work<'_>) -> Flow {
         let level = |key| Level {
             key,
             running_max: usize::MAX,
         };
         let class = level(flow_key(class));
+        let of_call = |key, call: Call| {
+            let running_max = call.running_max;
+            [
+                class,
+                Level { key, running_max },
+                level(call.caller),
+                level(call.object),
+            ]
+        };
         let path: &[Level] = match work {
             Work::Messages => &[class, level(0)],
             Work::Queries => &[class, level(1)],
-            Work::Call {
-                method,
-                running_max,
-                caller,
-                object,
-            } => {
-                let key = flow_key(method);
-                let method = Level { key, running_max };
-                &[class, method, level(flow_key(caller)), level(object)]
-            }
+            Work::Continue(call) => &of_call(2, call),
+            Work::Recover(call) => &of_call(3, call),
+            Work::Start(method, call) => &of_call(flow_key(method), call),
         };
         let node = self.0.state.lock().tree.open(path);
-        let queue = self.clone();
-        Flow(Arc::new(OpenFlow { queue, node }))
+        Flow(Arc::new(OpenFlow {
+            queue: self.clone(),
+            node,
+            runtime: Handle::current(),
+        }))
     }
+}
 
+impl OpenFlow {
     /// Unlocks the state, and starts the release of its steps if that is necessary.
     fn release_steps(&self, mut state: MutexGuard<'_, State>) {
         if state.is_releasing || !state.tree.has_ready() {
             return;
         }
-        // Without a runtime, the process ends.
-        let Ok(runtime) = Handle::try_current() else {
-            return;
-        };
         state.is_releasing = true;
         drop(state);
-        runtime.spawn(Releaser(self.clone()).run());
+        let releaser = Releaser {
+            queue: self.queue.clone(),
+            has_ended: false,
+        };
+        self.runtime.spawn(releaser.run());
     }
 }
 
 impl Flow {
     /// Waits until the next step of the flow may run.
     pub(crate) async fn step(&self) -> Step {
-        let OpenFlow { queue, node } = &*self.0;
+        let OpenFlow { queue, node, .. } = &*self.0;
         loop {
             let released = {
                 let mut state = queue.0.state.lock();
@@ -169,7 +187,7 @@ impl Flow {
                 let (release, released) = oneshot::channel();
                 let flow = self.clone();
                 state.tree.push(*node, WaitingStep { flow, release });
-                queue.release_steps(state);
+                self.0.release_steps(state);
                 released
             };
             if let Ok(step) = released.await {
@@ -211,24 +229,29 @@ impl Step {
 
 impl Drop for Step {
     fn drop(&mut self) {
-        let OpenFlow { queue, node } = &*self.flow.0;
+        let OpenFlow { queue, node, .. } = &*self.flow.0;
         let cost = self.cost.as_nanos() as u64;
         queue.0.charged.fetch_add(cost, Ordering::Relaxed);
         let mut state = queue.0.state.lock();
         state.tree.finish(*node, cost);
-        queue.release_steps(state);
+        self.flow.0.release_steps(state);
     }
 }
 
-/// The task that releases steps. It ends when no step is ready.
-struct Releaser(FairQueue);
+/// The task that releases steps.
+struct Releaser {
+    queue: FairQueue,
+    has_ended: bool,
+}
 
 impl Releaser {
-    async fn run(self) {
-        let shared = &*self.0.0;
+    /// Runs until a round begins without a ready step.
+    async fn run(mut self) {
+        let shared = self.queue.0.clone();
         let charged = || Duration::from_nanos(shared.charged.load(Ordering::Relaxed));
         let mut round = ROUND_MIN;
-        while self.release(round * shared.threads) {
+        while !self.end_if_idle() {
+            self.release(round * shared.threads);
             let (begun, charged_before) = (Instant::now(), charged());
             yield_now().await;
             let of_steps = charged().saturating_sub(charged_before);
@@ -236,29 +259,34 @@ impl Releaser {
         }
     }
 
-    /// Releases steps that will probably take `time` together. Returns whether there was any.
-    fn release(&self, time: Duration) -> bool {
+    fn end_if_idle(&mut self) -> bool {
+        let mut state = self.queue.0.state.lock();
+        state.is_releasing = state.tree.has_ready();
+        self.has_ended = !state.is_releasing;
+        self.has_ended
+    }
+
+    /// Releases steps that will probably take `time` together.
+    fn release(&self, time: Duration) {
         let mut released = Duration::ZERO;
         while released < time {
-            let next = self.0.0.state.lock().tree.pop();
+            let next = self.queue.0.state.lock().tree.pop();
             let Some((WaitingStep { flow, release }, cost)) = next else {
-                break;
+                return;
             };
             // The step of a task that no longer waits ends here, without a cost.
             drop(release.send(Step::new(flow)));
-            released += cost.map_or(ROUND_MIN, |nanos| Duration::from_nanos(nanos.max(1)));
+            released += cost.map_or(ROUND_MIN, Duration::from_nanos);
         }
-        !released.is_zero()
     }
 }
 
 impl Drop for Releaser {
+    /// If the runtime of this task has stopped, the flow of another runtime starts the next task.
     fn drop(&mut self) {
-        let queue = &self.0;
-        let mut state = queue.0.state.lock();
-        state.is_releasing = false;
-        // A step may have arrived since the last round.
-        queue.release_steps(state);
+        if !self.has_ended {
+            self.queue.0.state.lock().is_releasing = false;
+        }
     }
 }
 

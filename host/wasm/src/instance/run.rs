@@ -15,7 +15,6 @@ use super::stdio;
 use super::store_data::{StoreData, begin_call, new_store};
 use super::trap::to_problem;
 use crate::call::{CallContext, ObjectAccess};
-use crate::fair_queue::FairQueue;
 use crate::http::{HttpClient, OpenRequest};
 use crate::journal::without_secrets;
 use crate::limits::{
@@ -37,7 +36,6 @@ const RETRY_AFTER_MS: u64 = 1_000;
 pub(crate) struct RunResources {
     pub(crate) ticker: Arc<EpochTicker>,
     pub(crate) scheduler: Arc<Scheduler>,
-    pub(crate) queue: FairQueue,
     pub(crate) permits: CallPermits,
     pub(crate) idle: Arc<IdleInstances>,
     pub(crate) http_client: HttpClient,

@@ -3,13 +3,13 @@
 //! | state | where | until |
 //! | --- | --- | --- |
 //! | inline | the task of its request | it is interrupted after its first time slice: queued |
-//! | queued | the semaphore of its class | it has a permit, or its deadline passes: computing |
+//! | queued | the [fair queue](crate::fair_queue) | it is released, or its deadline passes: computing |
 //! | computing | the pool of low priority | it waits for something, or ends: inline |
 //!
-//! Most calls end inline, and pay only for a flag. A guest has no permit while it waits, so a
-//! nested call cannot wait for that of its caller. The computing guests of all classes take turns
-//! at each interrupt. So a class with many slow calls delays another class no more than one with a
-//! few.
+//! Most calls end inline, and pay only for a flag. A guest that waits does not count as computing,
+//! so a nested call cannot wait behind its caller. The computing guests of all classes take
+//! turns at each interrupt. So a class with many slow calls delays another class no more than one
+//! with a few.
 //!
 //! A task of a class is in the pool from its start to its end, so that thousands of small polls do
 //! not delay requests. It takes a permit for each poll. So the tasks of a class take turns,
@@ -21,12 +21,12 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::panic::resume_unwind;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use futures::future::{MaybeDone, maybe_done};
+use futures::future::{MaybeDone, maybe_done, poll_immediate};
 use oprc_types::catalog::MethodKind;
 use oprc_types::id::ClassName;
 use parking_lot::Mutex;
@@ -37,6 +37,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{ClassSemaphores, KeyedSemaphores, runtime_threads};
 use crate::call::{CallContext, WORKFLOW_REPLAY_FACTOR};
+use crate::fair_queue::{Call, FairQueue, Flow, Work, flow_key};
 
 /// Computing guests of one class, for each thread of the pool. With more than one, a few long calls
 /// do not block their class.
@@ -50,7 +51,7 @@ thread_local! {
     static QUEUED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Returns how long the guest on this thread has waited for the semaphore of its class, in total.
+/// Returns how long the guest on this thread has waited in the fair queue, in total.
 pub(crate) fn queued_time() -> Duration {
     QUEUED.get()
 }
@@ -67,10 +68,7 @@ pub struct Scheduler {
     pool: Handle,
     /// The guests of one class that compute at the same time.
     pub(crate) computing_max: usize,
-    calls: ClassSemaphores,
-    /// Recovery does not queue behind new calls, which could make it exceed its time in each
-    /// attempt.
-    recoveries: ClassSemaphores,
+    pub(crate) queue: FairQueue,
     tasks: ClassSemaphores,
     /// By class, and by whether the call is a recovery.
     blocking: KeyedSemaphores<(ClassName, bool)>,
@@ -106,6 +104,8 @@ impl BlockingThread {
 /// What the scheduler must know about a call.
 pub struct ScheduledCall {
     class: ClassName,
+    caller_key: u64,
+    object_key: u64,
     is_recovery: bool,
     is_task: bool,
     deadline: Instant,
@@ -119,6 +119,8 @@ impl ScheduledCall {
     pub fn new(call: &CallContext) -> Self {
         Self {
             class: call.class.clone(),
+            caller_key: flow_key(&call.caller),
+            object_key: call.object_key,
             is_recovery: call.is_part_of_recovery(),
             is_task: call.kind == MethodKind::Task,
             deadline: call.deadline.min(Instant::now() + call.wall_time()),
@@ -164,9 +166,8 @@ impl Scheduler {
                 .map_or_else(Handle::current, |own| own.handle().clone()),
             threads,
             computing_max,
-            calls: ClassSemaphores::new(computing_max),
+            queue: FairQueue::new(count),
             tasks: ClassSemaphores::new(computing_max),
-            recoveries: ClassSemaphores::new(computing_max),
             blocking: KeyedSemaphores::new(count),
         })
     }
@@ -215,6 +216,21 @@ impl Scheduler {
         }
     }
 
+    /// The flow in which a guest waits for the pool.
+    fn flow_of(&self, call: &ScheduledCall) -> Flow {
+        let place = Call {
+            caller: call.caller_key,
+            object: call.object_key,
+            running_max: self.computing_max,
+        };
+        let work = if call.is_recovery {
+            Work::Recover(place)
+        } else {
+            Work::Continue(place)
+        };
+        self.queue.flow(&call.class, work)
+    }
+
     /// Starts a task that polls `run` until it waits or ends.
     fn move_to_pool<F>(
         &self,
@@ -225,11 +241,7 @@ impl Scheduler {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let semaphore = if call.is_recovery {
-            self.recoveries.of(&call.class)
-        } else {
-            self.calls.of(&call.class)
-        };
+        let flow = self.flow_of(call);
         let run = Arc::new(Mutex::new(maybe_done(run)));
         let shared = Arc::clone(&run);
         let requests = Handle::current();
@@ -246,17 +258,24 @@ impl Scheduler {
         };
         let deadline = call.deadline.max(Instant::now() + call.queued_min);
         let task = self.pool.spawn(async move {
-            let _permit = if let Ok(permit) = semaphore.try_acquire() {
-                Some(permit)
-            } else {
+            let mut next_step = pin!(flow.step());
+            let mut step = poll_immediate(&mut next_step).await;
+            if step.is_none() {
                 let since = Instant::now();
-                // at its deadline the run goes on without a permit, because it must be polled to
-                // end with its timeout
-                let permit = timeout_at(deadline, semaphore.acquire()).await;
+                // at its deadline the run leaves the queue, because it must be polled to end with
+                // its timeout
+                step = timeout_at(deadline, next_step).await.ok();
                 queued += since.elapsed();
-                permit.ok().and_then(Result::ok)
-            };
-            poll_fn(|cx| compute(queued, cx)).await;
+            }
+            poll_fn(|cx| {
+                let begun = Instant::now();
+                let polled = compute(queued, cx);
+                if let Some(step) = &mut step {
+                    step.cost += begun.elapsed();
+                }
+                polled
+            })
+            .await;
             queued
         });
         PooledRun { run, task }
@@ -370,16 +389,29 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
+    use crate::fair_queue::Step;
     use crate::limits::test_class;
 
     fn call(class: &str) -> ScheduledCall {
         ScheduledCall {
             class: test_class(class),
+            caller_key: 0,
+            object_key: 0,
             is_recovery: false,
             is_task: false,
             deadline: Instant::now() + Duration::from_hours(1),
             queued_min: Duration::ZERO,
         }
+    }
+
+    /// Lets as many guests of a class compute as may at a time.
+    async fn occupy(scheduler: &Scheduler, class: &str) -> Vec<Step> {
+        let flow = scheduler.flow_of(&call(class));
+        let mut steps = Vec::new();
+        for _ in 0..scheduler.computing_max {
+            steps.push(flow.step().await);
+        }
+        steps
     }
 
     async fn interrupt() {
@@ -409,8 +441,7 @@ mod tests {
     #[tokio::test]
     async fn busy_class_delays_neither_other_classes_nor_recovery_nor_timeouts() {
         let scheduler = Scheduler::start().unwrap();
-        let semaphore = scheduler.calls.of(&test_class("A"));
-        let all = semaphore.try_acquire_many(semaphore.available_permits() as u32);
+        let all = occupy(&scheduler, "A").await;
         let mut queued = Box::pin(scheduler.run(call("A"), Box::pin(interrupt())));
         let recovery = ScheduledCall {
             is_recovery: true,
@@ -474,8 +505,7 @@ mod tests {
     #[tokio::test]
     async fn guest_knows_its_time_in_the_queue_also_after_a_wait() {
         let scheduler = Scheduler::start().unwrap();
-        let semaphore = scheduler.calls.of(&test_class("A"));
-        let _all = semaphore.try_acquire_many(semaphore.available_permits() as u32);
+        let _all = occupy(&scheduler, "A").await;
         for (class, is_queued) in [("A", true), ("B", false)] {
             let guest = Box::pin(async {
                 interrupt().await;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::admission::{ClientCall, MethodProfile, Processor};
 use crate::call::CallContext;
-use crate::fair_queue::Work;
+use crate::fair_queue::{Call, Work, flow_key};
 use crate::instance::RunResources;
 use crate::limits::{CallPermit, ExecutionTime};
 
@@ -85,13 +85,13 @@ async fn wait<'c>(
 ) -> Result<(CallPermit, Option<Processor<'c>>), Problem> {
     let now = Instant::now();
     let in_order = async {
-        let work = Work::Call {
-            method: &call.method,
-            running_max: client.profile.processors_max,
-            caller: &call.caller,
+        let place = Call {
+            caller: flow_key(&call.caller),
             object: call.object_key,
+            running_max: client.profile.processors_max,
         };
-        let flow = limits.queue.flow(&call.class, work);
+        let work = Work::Start(&call.method, place);
+        let flow = limits.scheduler.queue.flow(&call.class, work);
         let mut processor = client.profile.processor(flow).await;
         // This is the last check. The head of a shedding queue is always near the limit, so a later
         // one would reject most of the calls that have occupied a processor.

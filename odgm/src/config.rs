@@ -68,6 +68,10 @@ pub struct OdgmConfig {
     pub block_cache_mib: usize,
     /// Memory of both databases for data that is not in files yet, in MiB.
     pub write_buffer_mib: usize,
+    /// Memory for the copies of often used objects, in MiB.
+    pub object_cache_mib: usize,
+    /// Memory for the large commits that wait for a log, in MiB. One class can use half of it.
+    pub waiting_commits_mib: usize,
     /// Table files that each database can have open at the same time.
     pub database_files_max: usize,
     /// Free disk space below which the host accepts only deletions. `None` for a twentieth of the
@@ -98,6 +102,8 @@ impl OdgmConfig {
             verify_interval: Duration::from_hours(24),
             block_cache_mib: 32,
             write_buffer_mib: 64,
+            object_cache_mib: 32,
+            waiting_commits_mib: 256,
             database_files_max: 512,
             disk_reserve_bytes: None,
             checkpoint_bytes: 24 * MIB_U64,

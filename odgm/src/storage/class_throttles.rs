@@ -5,20 +5,18 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use oprc_types::id::ClassId;
-use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 
-/// Size of the commits of one class that wait for logs. Their calls have ended, so no other limit
-/// counts this memory.
-const WAITING_BYTES_MAX: usize = 128 * MIB;
 /// Locks that a class with a full backlog can begin in each [`LOCK_PERIOD`].
 const LOCKS_PER_PERIOD: u32 = 64;
 /// Refused messages come back together after this time.
 const LOCK_PERIOD: Duration = Duration::from_secs(5);
 
 /// The throttles of all classes, by class number.
-#[derive(Default)]
 pub(crate) struct ClassThrottles {
+    /// The budget for the commits of all classes that wait for logs. Their calls have ended, so no
+    /// other limit counts this memory.
+    waiting_bytes_max: usize,
     waiting_bytes: Mutex<BTreeMap<ClassId, usize>>,
     /// The start of the current period, and the locks that were asked for in it.
     locks: Mutex<BTreeMap<ClassId, (Instant, u32)>>,
@@ -32,11 +30,21 @@ pub(crate) struct WaitingCommit<'a> {
 }
 
 impl ClassThrottles {
-    /// Counts a commit that is about to wait. Returns `None` if its class has reached the limit.
+    pub(crate) fn new(waiting_bytes_max: usize) -> Self {
+        Self {
+            waiting_bytes_max,
+            waiting_bytes: Mutex::default(),
+            locks: Mutex::default(),
+        }
+    }
+
+    /// Counts a commit that is about to wait. Returns `None` if more bytes of its class wait than
+    /// the budget has left. So a class without waiting commits can submit one of any size.
     pub(crate) fn begin_wait(&self, class: ClassId, bytes: usize) -> Option<WaitingCommit<'_>> {
         let mut classes = self.waiting_bytes.lock();
+        let all: usize = classes.values().sum();
         let waiting = classes.entry(class).or_default();
-        if *waiting >= WAITING_BYTES_MAX {
+        if *waiting > self.waiting_bytes_max.saturating_sub(all) {
             return None;
         }
         *waiting += bytes;
@@ -73,8 +81,8 @@ mod tests {
 
     #[test]
     fn waiting_bytes_are_limited_for_each_class() {
-        let throttles = ClassThrottles::default();
-        let large = throttles.begin_wait(ClassId(1), WAITING_BYTES_MAX + 1);
+        let throttles = ClassThrottles::new(100);
+        let large = throttles.begin_wait(ClassId(1), 101);
         assert!(large.is_some() && throttles.begin_wait(ClassId(1), 1).is_none());
         assert!(throttles.begin_wait(ClassId(2), 1).is_some());
         drop(large);
@@ -82,8 +90,18 @@ mod tests {
     }
 
     #[test]
+    fn each_class_gets_half_of_the_bytes_that_the_others_leave() {
+        let throttles = ClassThrottles::new(100);
+        let fill = |class| -> Vec<_> {
+            std::iter::from_fn(|| throttles.begin_wait(ClassId(class), 1)).collect()
+        };
+        let waiting = [1, 2, 3].map(fill);
+        assert_eq!(waiting.each_ref().map(Vec::len), [51, 25, 13]);
+    }
+
+    #[test]
     fn locks_are_limited_for_each_class_and_period() {
-        let throttles = ClassThrottles::default();
+        let throttles = ClassThrottles::new(100);
         let now = Instant::now();
         assert!((0..LOCKS_PER_PERIOD).all(|_| throttles.admit_lock(ClassId(1), now)));
         assert!(!throttles.admit_lock(ClassId(1), now) && throttles.admit_lock(ClassId(2), now));

@@ -24,8 +24,6 @@ use quick_cache::{Equivalent, Weighter};
 use crate::error::OdgmError;
 use crate::records::{ClassIndexes, ObjectRecord};
 
-/// Memory for all cached objects of a host.
-const CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Approximate memory of a cached object, besides its id and its record.
 const OBJECT_OVERHEAD_BYTES: usize = 256;
 /// Capacity of each map in [`CachedRecords`]. A full map is cleared. Most partitions have fewer
@@ -65,10 +63,9 @@ impl Weighter<ObjectKey, ObjectCopy> for ByMemory {
 pub(crate) struct ObjectCache(Cache<ObjectKey, ObjectCopy, ByMemory>);
 
 impl ObjectCache {
-    pub(crate) fn new() -> Self {
-        let items = CACHE_BYTES_MAX / (2 * OBJECT_OVERHEAD_BYTES);
-        let bytes = CACHE_BYTES_MAX as u64;
-        Self(Cache::with_weighter(items, bytes, ByMemory))
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let items = bytes_max / (2 * OBJECT_OVERHEAD_BYTES);
+        Self(Cache::with_weighter(items, bytes_max as u64, ByMemory))
     }
 
     /// Memory of the cached objects.

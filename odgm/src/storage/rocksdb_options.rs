@@ -12,10 +12,11 @@ use super::key_layout::STATE_PREFIX_BYTES;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 
-/// More than the log between two checkpoints, so that purged entries are usually dropped before
-/// they reach a table file.
-const LOG_WRITE_BUFFER_BYTES: usize = 48 * MIB;
-const STATE_WRITE_BUFFER_BYTES: usize = 24 * MIB;
+/// One write buffer of the log has this many eighths of the budget for write buffers. That is more
+/// than the log between two checkpoints, so purged entries are usually dropped before they reach a
+/// table file.
+const LOG_WRITE_BUFFER_EIGHTHS: usize = 6;
+const STATE_WRITE_BUFFER_EIGHTHS: usize = 3;
 /// A page of a query takes a few records from two blocks of each partition, and decompresses those
 /// that are not cached.
 const STATE_BLOCK_BYTES: usize = 4 * 1024;
@@ -56,6 +57,7 @@ const TABLE_FORMAT: i32 = 7;
 pub(crate) struct SharedOptions {
     cache: Cache,
     buffers: WriteBufferManager,
+    buffer_bytes: usize,
     open_files_max: i32,
     create: bool,
 }
@@ -66,6 +68,7 @@ impl SharedOptions {
         let buffer_bytes = config.write_buffer_mib.max(8) * MIB;
         Self {
             create,
+            buffer_bytes,
             open_files_max: i32::try_from(config.database_files_max).unwrap_or(i32::MAX),
             cache: Cache::new_lru_cache(config.block_cache_mib.max(1) * MIB),
             // `false`: a full budget causes an early flush, and does not stall the log writer
@@ -113,7 +116,7 @@ impl SharedOptions {
     /// and purged soon.
     pub(crate) fn log(&self) -> Result<Options, OdgmError> {
         let mut options = self.base()?;
-        options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
+        options.set_write_buffer_size(self.buffer_bytes / 8 * LOG_WRITE_BUFFER_EIGHTHS);
         options.set_compression_type(DBCompressionType::None);
         // Acknowledged entries are in the WAL, so damage in it must be an error. This mode drops
         // only an incomplete last record, and `torn_tail.rs` removes other torn writes before the
@@ -132,7 +135,7 @@ impl SharedOptions {
     /// For many small keys with long common prefixes, read by point and by range.
     pub(crate) fn state(&self) -> Result<Options, OdgmError> {
         let mut options = self.base()?;
-        options.set_write_buffer_size(STATE_WRITE_BUFFER_BYTES);
+        options.set_write_buffer_size(self.buffer_bytes / 8 * STATE_WRITE_BUFFER_EIGHTHS);
         options.create_missing_column_families(true);
         // There is no WAL, so only this keeps the column families at the same entry after a crash.
         options.set_atomic_flush(true);

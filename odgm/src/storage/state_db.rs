@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 use rocksdb::properties::{BACKGROUND_ERRORS, CUR_SIZE_ALL_MEM_TABLES};
 use rocksdb::statistics::Ticker;
@@ -35,6 +36,7 @@ use super::pending_io::PendingIo;
 use super::rocksdb_options;
 use super::rocksdb_options::{CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
+use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 
 /// Above this size, a copy of a batch costs more than handing the tasks of the thread to another
@@ -79,6 +81,7 @@ pub(crate) struct StateDb {
 impl StateDb {
     pub(crate) fn open(
         path: &Path,
+        config: &OdgmConfig,
         shared: &SharedOptions,
         poison: Poison,
         disk: DiskSpace,
@@ -121,10 +124,10 @@ impl StateDb {
             counters: StateCounters::default(),
             dense_deletions: DenseDeletions::default(),
             garbage: Garbage::default(),
-            objects: Arc::new(ObjectCache::new()),
+            objects: Arc::new(ObjectCache::new(config.object_cache_mib * MIB)),
             disk,
             usage: Arc::default(),
-            throttles: ClassThrottles::default(),
+            throttles: ClassThrottles::new(config.waiting_commits_mib * MIB),
             applying: PendingIo::default(),
         })
     }

@@ -80,7 +80,7 @@ impl Store {
         let log = LogDb::open(&log, &shared, dir.lock().clone(), dir.first_write_count()?)?;
         let disk = DiskSpace::new(config.data_dir.clone(), config.disk_reserve_bytes);
         let version = dir.version().clone();
-        let state = StateDb::open(&state, &shared, poison.clone(), disk, version)?;
+        let state = StateDb::open(&state, config, &shared, poison.clone(), disk, version)?;
         if let Some(permits) = &permits {
             log.write(votes_and_tombstones(permits), true)?;
             dir.end_rebuild()?;

@@ -59,6 +59,12 @@ pub struct GatewayConfig {
     pub open_streams_max: usize,
     /// Memory for request bodies, without the first 64 KiB of each; beyond it, `overloaded` (429).
     pub request_buffer_bytes_max: usize,
+    /// Memory for the events that resumed streams have read ahead, without the first 64 KiB of each
+    /// stream; beyond it, a stream reads less ahead.
+    pub replay_bytes_max: usize,
+    /// Memory for the results that subscribers keep as the bases of their patches; beyond it, whole
+    /// results are sent.
+    pub kept_result_bytes_max: usize,
     /// Timeout for receiving a request body, unless the deadline of the request is sooner; then
     /// `deadline` (504).
     pub body_ms: u64,
@@ -120,6 +126,8 @@ impl Default for GatewayConfig {
             // each stream can occupy a connection, and some must remain for calls
             open_streams_max: 10_000,
             request_buffer_bytes_max: 256 * MIB,
+            replay_bytes_max: 64 * MIB,
+            kept_result_bytes_max: 64 * MIB,
             body_ms: 30_000,
             upload_ms: 600_000,
             idle_ms: 60_000,

@@ -20,6 +20,7 @@ mod hub_tests;
 mod item;
 mod partition_reader;
 mod queue;
+mod read_ahead;
 mod registry;
 mod replay;
 mod schema;

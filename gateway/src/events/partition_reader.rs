@@ -24,7 +24,7 @@ use crate::state::GatewayState;
 /// Time for which a host waits for an event before it returns an empty page.
 const WAIT_MS: u64 = 15_000;
 /// Time for the response after that, and for requests that do not wait.
-const RESPONSE_MS: u64 = 10_000;
+pub(super) const RESPONSE_MS: u64 = 10_000;
 /// Minimum interval between two pages of a partition, so that events in quick succession share a
 /// page. A single event is not delayed.
 const PAGE_INTERVAL_MS: u64 = 2;
@@ -137,11 +137,7 @@ pub(super) async fn catch_up(
 }
 
 /// Reads a page of events, and repeats the request until it succeeds.
-pub(super) async fn read_page(
-    state: &GatewayState,
-    class: &ClassName,
-    read: &ReadEvents,
-) -> EventPage {
+async fn read_page(state: &GatewayState, class: &ClassName, read: &ReadEvents) -> EventPage {
     loop {
         let deadline = Instant::now() + Duration::from_millis(read.wait_ms + RESPONSE_MS);
         match read_events(state, class, read, deadline).await {

@@ -4,21 +4,19 @@
 //! A replay never goes beyond the position of the hub, because the hub's next event must be new to
 //! the client.
 
+use std::sync::Arc;
+
 use oprc_types::events::EventCursor;
 use oprc_types::id::PartitionId;
-use oprc_types::limits::MIB;
-use oprc_types::wire::{EventPage, ReadEvents};
+use oprc_types::wire::{Event, ReadEvents};
 
 use super::filter::{Filter, ObjectScope, position_in};
 use super::hub::Hub;
 use super::item::{Commit, GapReason, Item};
-use super::partition_reader::{read_page, retry_pause};
+use super::partition_reader::retry_pause;
+use super::read_ahead::{Page, ReadAhead};
+use crate::auth::Caller;
 use crate::state::GatewayState;
-
-/// A page ends after the event with which it reaches this size; the next page has the other events.
-/// The hosts limit the events of a page, but each also gets its position, which is several KiB long
-/// in a class with many partitions.
-const PAGE_BYTES_MAX: usize = MIB;
 
 /// The progress of a replay.
 pub(super) struct Replay {
@@ -27,6 +25,9 @@ pub(super) struct Replay {
     /// The position that the hub had at some time. Not its newest one: in a busy partition, that
     /// advances during each page.
     pub(super) target: EventCursor,
+    read_ahead: ReadAhead,
+    /// The events that follow `position` in one partition.
+    page: Option<Box<(PartitionId, Page)>>,
 }
 
 impl Replay {
@@ -37,6 +38,7 @@ impl Replay {
         mut position: EventCursor,
         hub: &Hub,
         filter: &Filter,
+        caller: &Caller,
     ) -> (Self, Option<Item>) {
         let target = filter.position(&hub.position());
         if position.class != target.class {
@@ -52,21 +54,29 @@ impl Replay {
         let is_incomplete = position.positions.len() > known;
         let gap =
             is_incomplete.then(|| filter.gap(&hub.key.class, &position, GapReason::UnknownId));
-        (Self { position, target }, gap)
+        (Self::between(position, target, caller), gap)
     }
 
     /// A replay between two positions of the same partitions.
-    pub(super) const fn between(position: EventCursor, target: EventCursor) -> Self {
-        Self { position, target }
+    pub(super) fn between(position: EventCursor, target: EventCursor, caller: &Caller) -> Self {
+        Self {
+            position,
+            target,
+            read_ahead: ReadAhead::new(caller),
+            page: None,
+        }
     }
 
-    /// Returns the next events, which can be none, or `None` at the target.
-    pub(super) async fn next_page(
+    /// Takes one step. Returns the items of that step, which can be none, or `None` at the target.
+    pub(super) async fn next_items(
         &mut self,
-        state: &GatewayState,
+        state: &Arc<GatewayState>,
         hub: &Hub,
         filter: &Filter,
     ) -> Option<Vec<Item>> {
+        if let Some(item) = self.take_event(hub) {
+            return Some(vec![item]);
+        }
         let mut targets = self.target.positions.iter();
         let (&partition, &last) =
             targets.find(|(partition, last)| position_in(&self.position, **partition) != **last)?;
@@ -88,7 +98,13 @@ impl Replay {
             exact,
             ..hub.read_request(partition)
         };
-        let page = read_page(state, &hub.key.class, &read).await;
+        let wanted = filter.clone();
+        let is_wanted = move |event: &Event| event.seq <= last && wanted.matches(event);
+        let page = self.read_ahead.read(state, &hub.key.class, read, is_wanted);
+        let Some(page) = page.await else {
+            retry_pause().await;
+            return Some(Vec::new());
+        };
 
         let mut items = Vec::new();
         if let Some(end) = page.gap {
@@ -101,7 +117,7 @@ impl Replay {
             items.push(filter.gap(&hub.key.class, &self.position, reason));
         }
         if after < last {
-            items.extend(self.take_events(page, partition, hub, filter));
+            self.page = Some(Box::new((partition, page)));
         } else if page.gap.is_none() {
             // The client is ahead of the hub. If the partition had lost its log, the leader would
             // report a gap. So the client has received its last event from another gateway, and the
@@ -111,32 +127,19 @@ impl Replay {
         Some(items)
     }
 
-    /// Returns the wanted events up to the target or [`PAGE_BYTES_MAX`], and advances the position
-    /// past them.
-    fn take_events(
-        &mut self,
-        page: EventPage,
-        partition: PartitionId,
-        hub: &Hub,
-        filter: &Filter,
-    ) -> Vec<Item> {
-        let last = position_in(&self.target, partition);
-        let mut items = Vec::new();
-        let mut bytes = 0;
-        for event in page.items {
-            if event.seq > last || !filter.matches(&event) {
-                continue;
-            }
-            self.position.positions.insert(partition, event.seq);
-            let item = Item::Commit(Commit::new(self.position.id(), &hub.key.class, event));
-            bytes += item.bytes();
-            items.push(item);
-            if bytes >= PAGE_BYTES_MAX {
-                return items;
-            }
-        }
-        let reached = self.position.positions.entry(partition).or_default();
-        *reached = page.read_up_to.min(last).max(*reached);
-        items
+    /// Returns the next event of the page, and advances the position past that event. At the end of
+    /// the page, it advances the position past the unwanted events too, but not beyond the target.
+    fn take_event(&mut self, hub: &Hub) -> Option<Item> {
+        let (partition, page) = self.page.as_deref_mut()?;
+        let reached = self.position.positions.entry(*partition).or_default();
+        let Some(event) = page.pop() else {
+            let last = position_in(&self.target, *partition);
+            *reached = page.read_up_to.min(last).max(*reached);
+            self.page = None;
+            return None;
+        };
+        *reached = event.seq;
+        let commit = Commit::new(self.position.id(), &hub.key.class, event);
+        Some(Item::Commit(commit))
     }
 }

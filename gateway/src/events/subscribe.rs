@@ -31,6 +31,7 @@ use super::queue::Queue;
 use super::registry::{HubLease, Hubs};
 use super::replay::Replay;
 use super::subscription_request::SubscriptionRequest;
+use crate::auth::Caller;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::limits::StreamPermit;
@@ -81,7 +82,7 @@ pub(crate) async fn subscribe(
         _permit: permit,
     };
     let start = if let Some(start) = request.since.cursor(deployed.id, &partitions) {
-        subscriber.resume(start.clone());
+        subscriber.resume(start.clone(), &context.caller);
         start
     } else {
         let has_tasks = deployed
@@ -163,15 +164,15 @@ struct Subscriber {
     lease: Arc<HubLease>,
     queue: Arc<Queue>,
     phase: Phase,
-    /// What precedes the items in the queue: the first item, or the rest of a replayed page.
+    /// What precedes the items in the queue: the first item, or a replayed one.
     ready_items: VecDeque<Item>,
     earlier_output: Option<EarlierOutput>,
     _permit: StreamPermit,
 }
 
 impl Subscriber {
-    fn resume(&mut self, start: EventCursor) {
-        let (replay, gap) = Replay::new(start, &self.lease.hub, &self.queue.filter);
+    fn resume(&mut self, start: EventCursor, caller: &Caller) {
+        let (replay, gap) = Replay::new(start, &self.lease.hub, &self.queue.filter, caller);
         self.phase = Phase::Approaching(replay);
         self.ready_items.extend(gap);
     }
@@ -188,7 +189,8 @@ impl Subscriber {
                 let earlier =
                     EarlierOutput::find(context, hub, object, *partition, &joined).await?;
                 let start = earlier.start(&joined);
-                self.phase = Phase::Joined(Replay::between(start.clone(), joined));
+                let replay = Replay::between(start.clone(), joined, &context.caller);
+                self.phase = Phase::Joined(replay);
                 self.earlier_output = Some(earlier);
                 Ok(start)
             }
@@ -219,7 +221,7 @@ impl Subscriber {
                 return self.next_live().await;
             };
             // boxed, so that a live subscriber uses little memory
-            let page = Box::pin(replay.next_page(&self.state, hub, &self.queue.filter));
+            let page = Box::pin(replay.next_items(&self.state, hub, &self.queue.filter));
             let Some(page) = hub.stop.run_until_cancelled(page).await else {
                 return Item::End(hub.ended().unwrap_or(StreamEnd::Stopping));
             };

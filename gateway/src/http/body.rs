@@ -60,9 +60,11 @@ pub(crate) async fn read_to_end(
             return Err(too_large(bytes_max));
         }
         while length > reserved {
-            // doubles like the capacity of the buffer
-            memory.push(context.state.limits.admit_body(&context.caller, reserved)?);
+            let limits = &context.state.limits;
+            memory.push(limits.grow_body(&context.caller, reserved - UNCOUNTED_BYTES, reserved)?);
             reserved *= 2;
+            // The buffer would otherwise double from the size of a chunk, beyond the reservation.
+            bytes.reserve_exact(reserved - bytes.len());
         }
         bytes.extend_from_slice(&chunk);
     }

@@ -12,11 +12,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use oprc_types::access::KEY_CALLER_PREFIX;
-use oprc_types::id::ClassName;
-use oprc_types::limits::KIB;
+use oprc_types::id::{ClassName, PartitionId};
+use oprc_types::limits::{KIB, MIB};
 use oprc_types::rate_limits::RateLimits;
 use quick_cache::sync::Cache;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 
 use self::limiter::{CEILING_MIN, CallerLimiter, ClassLimiter};
@@ -31,8 +32,9 @@ const ADMIN_REQUESTS_MAX: usize = 256;
 /// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not
 /// used lately restart.
 const LIMITERS_MAX: usize = 10_000;
-/// The average size of the result that a stream may keep. Those of shared runs count once.
-const KEPT_KIB_PER_STREAM: usize = 8;
+/// Replays have one concurrent read of each partition for this much of their memory. With 16
+/// partitions and pages of half a MiB, the pages in transit then need as much memory again.
+const REPLAY_BYTES_PER_READ: usize = 8 * MIB;
 /// Runs of the live methods of one class that begin together.
 const LIVE_RUNS_MAX: usize = 40;
 
@@ -61,6 +63,9 @@ pub(crate) struct Limits {
     pub(crate) body_memory: Pool,
     /// The memory of the results that subscribers keep as the bases of their patches, in KiB.
     pub(crate) kept_results: Pool,
+    /// The memory of the events that replays have read ahead, in KiB.
+    pub(crate) replay_memory: Pool,
+    replay_reads: Cache<PartitionId, Arc<Semaphore>>,
     /// The most that one class may use of `calls`.
     class_calls_max: u64,
     callers: Cache<String, Arc<CallerLimiter>>,
@@ -104,10 +109,9 @@ impl Limits {
                 config.request_buffer_bytes_max / KIB,
                 "KiB of request bodies",
             ),
-            kept_results: Pool::new(
-                config.open_streams_max * KEPT_KIB_PER_STREAM,
-                "KiB of live results",
-            ),
+            kept_results: Pool::new(config.kept_result_bytes_max / KIB, "KiB of live results"),
+            replay_memory: Pool::new(config.replay_bytes_max / KIB, "KiB of replayed events"),
+            replay_reads: Cache::new(LIMITERS_MAX),
             class_calls_max: config.concurrency_max as u64,
             callers: Cache::new(LIMITERS_MAX),
             classes: Cache::new(LIMITERS_MAX),
@@ -168,8 +172,28 @@ impl Limits {
     /// # Errors
     /// `overloaded`.
     pub(crate) fn admit_body(&self, caller: &Caller, bytes: usize) -> Result<Share> {
+        self.grow_body(caller, 0, bytes)
+    }
+
+    /// As [`Self::admit_body`], for `bytes` more of a body that has `reserved` bytes.
+    pub(crate) fn grow_body(
+        &self,
+        caller: &Caller,
+        reserved: usize,
+        bytes: usize,
+    ) -> Result<Share> {
         let consumer = caller.consumer().filter(|_| caller.is_end_user(None));
-        self.body_memory.take_for(consumer, bytes / KIB)
+        self.body_memory
+            .grow_for(consumer, reserved / KIB, bytes / KIB)
+    }
+
+    /// The permits for the concurrent reads of replays from `partition`. Each partition has its own
+    /// permits, so that a partition without a leader delays no other one.
+    pub(crate) fn replay_reads(&self, partition: PartitionId) -> Arc<Semaphore> {
+        let reads = (self.replay_memory.units_max * KIB).div_ceil(REPLAY_BYTES_PER_READ);
+        let create = || Ok::<_, Infallible>(Semaphore::new(reads).into());
+        let Ok(permits) = self.replay_reads.get_or_insert_with(&partition, create);
+        permits
     }
 
     /// Admits a call of `class`, which has the limits `rates`. A consumer that has used up its

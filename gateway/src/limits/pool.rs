@@ -90,6 +90,32 @@ impl Pool {
 
     /// As [`Self::take`], within the share of `consumer`.
     pub(crate) fn take_for(&self, consumer: Option<Consumer<'_>>, units: usize) -> Result<Share> {
+        self.take_counted(consumer, units, units)
+    }
+
+    /// As [`Self::take_for`], for a request that has `held` units and needs `units` more. One
+    /// request of a user can exceed the user's share, and then fills that share. Otherwise a small
+    /// pool would never admit a large request. The share of a visitor is strict.
+    pub(crate) fn grow_for(
+        &self,
+        consumer: Option<Consumer<'_>>,
+        held: usize,
+        units: usize,
+    ) -> Result<Share> {
+        let counted = match consumer {
+            Some(user) if !user.is_visitor => units.min(self.share().saturating_sub(held)),
+            _ => units,
+        };
+        self.take_counted(consumer, units, counted)
+    }
+
+    /// Takes `units`, of which `counted` count in the share of `consumer`.
+    fn take_counted(
+        &self,
+        consumer: Option<Consumer<'_>>,
+        units: usize,
+        counted: usize,
+    ) -> Result<Share> {
         let Some(consumer) = consumer else {
             return self.take(units).map(Share::of_key);
         };
@@ -102,7 +128,7 @@ impl Pool {
                 self.name
             )
         };
-        let permit = self.take_from(&own, units, detail);
+        let permit = self.take_from(&own, counted, detail);
         let own = account.with(permit.map_err(|error| error.hint(consumer.hint()))?);
         self.complete(consumer, own, units)
     }
@@ -270,6 +296,20 @@ mod tests {
             std::iter::from_fn(move || pool.take_for(Some(consumer(&name)), 1).ok())
         };
         (0..20).flat_map(of_one).collect()
+    }
+
+    #[test]
+    fn only_one_request_of_a_user_exceeds_her_share() {
+        let pool = Pool::new(100, "units");
+        let grow = |name, held, units| pool.grow_for(Some(consumer(name)), held, units);
+        let large =
+            [(0, 8), (8, 8), (16, 16)].map(|(held, units)| grow("jwt:eve", held, units).unwrap());
+        assert_eq!(pool.in_use(), 32);
+        assert!(grow("jwt:eve", 0, 1).is_err() && grow("jwt:ann", 0, 1).is_ok());
+        assert!(grow("10.0.0.1", 0, 11).is_err());
+
+        drop(large);
+        assert!(pool.ledger.lock().is_empty() && pool.in_use() == 0);
     }
 
     #[test]

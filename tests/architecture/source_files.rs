@@ -65,6 +65,7 @@ fn only_listed_files_may_use_unsafe() {
         .collect();
     let expected = [
         "cli/src/main.rs",
+        "cli/src/settings/memory.rs",
         "cli/tests/allocations.rs",
         "crates/system/src/address_space.rs",
         "crates/system/src/macos.rs",

@@ -34,6 +34,7 @@ pub(crate) enum ServerCommand {
 
 impl ServerCommand {
     pub(crate) async fn run(self, tuning: Tuning) -> Result<()> {
+        tuning.memory.configure_allocator();
         match self {
             Self::Up(args) => {
                 let flags = args.gateway.traces.clone();

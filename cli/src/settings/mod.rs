@@ -2,5 +2,6 @@
 //! settings file.
 
 pub(crate) mod file;
+mod memory;
 pub(crate) mod tuning;
 pub(crate) mod variables;

@@ -2,28 +2,19 @@
 //! `[tuning]` of the settings file, and an environment variable, which has precedence.
 //! `docs/reference/settings.md` explains them.
 
-use std::path::PathBuf;
-
 use oprc_gateway::GatewayConfig;
 use oprc_host::{CompilerConfig, CompilerProgram, Retention};
 use oprc_odgm::OdgmConfig;
-use oprc_system::memory_bytes;
-use oprc_types::limits::{BURST, CONCURRENCY, LimitSetting, MIB, MIB_U64, RATE};
+use oprc_types::limits::{BURST, CONCURRENCY, LimitSetting, MIB_U64, RATE};
 use oprc_types::rate_limits::RateLimits;
 use toml::Table;
 
+use super::memory::{MEMORY_MIB_MIN, Memory};
 use crate::arguments::duration;
 use crate::failure::{Failure, Result};
 
 /// Subjects of JWTs are often end users. Without a limit, one of them can take all call slots.
 const JWT_CONCURRENCY_DEFAULT: u64 = 64;
-/// By default, the block cache has one part in this many of the host's memory.
-const BLOCK_CACHE_DIVISOR: usize = 32;
-/// The largest default. It has capacity for the index rows of a few million objects.
-const BLOCK_CACHE_MIB_MAX: usize = 128;
-
-/// An open stream needs about 40 KiB after a large result, so these take a quarter of the memory.
-const STREAMS_PER_MIB: usize = 6;
 /// An address may send the requests of this many seconds at once, as for the files of a page.
 const VISITOR_BURST_SECONDS: u64 = 10;
 
@@ -32,6 +23,7 @@ pub(crate) struct Tuning {
     pub(crate) store: OdgmConfig,
     pub(crate) compiler: CompilerConfig,
     pub(crate) host_memory_mib: Option<u32>,
+    pub(crate) memory: Memory,
     /// Set by the servers for development and tests; it has no key.
     pub(crate) always_replays: bool,
     /// Set by `oprc dev`; it has no key.
@@ -87,25 +79,21 @@ impl Reader {
         // The compiler itself needs some of the memory.
         self.set("compile-memory-mib", &mut compiler.memory_mib, at_least(64));
         self.set("compile-wait", &mut compiler.startup_wait, duration::parse);
-        let host_memory_mib = self.get("host-memory-mib", at_least(512));
-        let machine_mib = || memory_bytes().unwrap_or(0) / MIB;
-        let memory_mib = host_memory_mib.map_or_else(machine_mib, |mib| mib as usize);
+        let host_memory_mib = self.get("host-memory-mib", at_least(MEMORY_MIB_MIN));
+        let memory = Memory::new(host_memory_mib);
         Tuning {
-            store: self.store(memory_mib),
+            store: self.store(memory.store()),
             compiler,
             host_memory_mib,
+            memory,
             always_replays: false,
             retention: Retention::default(),
-            gateway: self.gateway(memory_mib),
+            gateway: self.gateway(memory.gateway()),
             jwt: self.jwt(),
         }
     }
 
-    fn store(&mut self, memory_mib: usize) -> OdgmConfig {
-        let mut store = OdgmConfig::new(PathBuf::new());
-        store.block_cache_mib =
-            (memory_mib / BLOCK_CACHE_DIVISOR).clamp(store.block_cache_mib, BLOCK_CACHE_MIB_MAX);
-
+    fn store(&mut self, mut store: OdgmConfig) -> OdgmConfig {
         let boolean = |text: &str| text.parse().map_err(|_| "expected true or false".into());
         let bytes = |min| move |text: &str| at_least(min)(text).map(|mib: u64| mib * MIB_U64);
         self.set("block-cache-mib", &mut store.block_cache_mib, at_least(1));
@@ -122,11 +110,7 @@ impl Reader {
         store
     }
 
-    fn gateway(&mut self, memory_mib: usize) -> GatewayConfig {
-        let mut config = GatewayConfig::default();
-        let streams = (memory_mib * STREAMS_PER_MIB).min(1_000_000);
-        config.open_streams_max = config.open_streams_max.max(streams);
-        config.connections_max = config.connections_max.max(streams);
+    fn gateway(&mut self, mut config: GatewayConfig) -> GatewayConfig {
         let calls = within(1, 100_000);
         let count = within(1, 1_000_000);
         self.set("max-concurrency", &mut config.concurrency_max, calls);
@@ -242,7 +226,7 @@ mod tests {
     #[test]
     fn block_cache_follows_the_memory_of_the_host_unless_it_is_set() {
         for (table, cache_mib) in [
-            ("host-memory-mib = 512", 32),
+            ("host-memory-mib = 512", 16),
             ("host-memory-mib = 2048", 64),
             ("host-memory-mib = 65536", 128),
             ("host-memory-mib = 65536\nblock-cache-mib = 8", 8),

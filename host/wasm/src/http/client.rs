@@ -19,7 +19,7 @@ use hyper::Request;
 use hyper::header::HeaderValue;
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
 use oprc_types::id::ClassName;
-use oprc_types::limits::{HTTP_REQUESTS_PER_HOST_MAX, MIB};
+use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -29,13 +29,14 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::connect::{DnsResolver, TlsClient, connect};
 use super::exchange::{ResponseHead, Timeouts, exchange};
-use crate::limits::{ClassPool, Reservation};
+use crate::limits::{ClassPool, Reservation, TotalMemory};
 
 /// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more
 /// than it can have tasks.
 const TASK_REQUESTS_MAX: usize = 1_536;
-/// The memory for requests whose keys depend on their bodies. Half of it can be of one class.
-const BUFFERED_BYTES_MAX: usize = 256 * MIB;
+/// One class can use three quarters of the memory for buffered requests. On the smallest host, that
+/// is enough for the largest request.
+const BUFFER_MEMORY_FACTOR: usize = 3;
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS
 /// configuration.
@@ -72,12 +73,21 @@ pub(super) struct PreparedRequest {
 }
 
 impl HttpClient {
-    /// Creates a client without open connections.
+    /// Creates a client for a host with all the memory of this machine.
+    #[cfg(test)]
     pub(crate) fn new() -> Self {
+        Self::with_memory(TotalMemory::new(None))
+    }
+
+    /// Creates a client without open connections, for a host with this memory.
+    pub(crate) fn with_memory(memory: TotalMemory) -> Self {
         Self(Arc::new(Shared {
             slots: ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX),
             task_slots: ClassPool::with_factor(TASK_REQUESTS_MAX, 3),
-            buffer_memory: ClassPool::new(BUFFERED_BYTES_MAX),
+            buffer_memory: ClassPool::with_factor(
+                memory.outgoing_body_bytes(),
+                BUFFER_MEMORY_FACTOR,
+            ),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
             locked_keys: Mutex::default(),

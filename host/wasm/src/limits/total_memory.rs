@@ -1,7 +1,8 @@
 //! Divides the memory of a host: a third for calls, a third for tasks and compilers, and a third
-//! for the databases and all queues. Tasks and compilers can each use all of their third. If the
-//! memory then runs out, the compiler ends first: the host kills it shortly before the limit of its
-//! control group, and without such a limit the kernel does.
+//! for the databases and all queues, which `cli/src/settings/memory.rs` divides further. Tasks and
+//! compilers can each use all of their third. If the memory then runs out, the compiler ends first:
+//! the host kills it shortly before the limit of its control group, and without such a limit the
+//! kernel does.
 //!
 //! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit
 //! beside these parts.
@@ -56,6 +57,12 @@ impl TotalMemory {
     /// keeps fewer.
     pub(crate) fn resident_bytes(self) -> usize {
         RESIDENT_BYTES_MAX.min(self.0 / 1_024)
+    }
+
+    /// The bytes for the outgoing requests that are buffered, because their idempotency keys depend
+    /// on their bodies.
+    pub(crate) fn outgoing_body_bytes(self) -> usize {
+        self.0 / 16
     }
 
     /// The bytes for loaded components.

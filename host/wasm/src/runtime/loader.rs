@@ -111,10 +111,9 @@ impl Runtime {
         let limits = RunResources {
             ticker: Arc::new(ticker),
             scheduler: Arc::new(scheduler),
-            queue: FairQueue::new(crate::limits::runtime_threads()),
             idle: Arc::new(IdleInstances::new(permits.clone())),
             permits,
-            http_client: HttpClient::new(),
+            http_client: HttpClient::with_memory(memory),
         };
         let path = config.data_dir.join(COMPONENTS_DIR);
         let components =
@@ -156,7 +155,7 @@ impl Runtime {
 
     /// Orders the work of the classes on this host.
     pub fn fair_queue(&self) -> &FairQueue {
-        &self.0.limits.queue
+        &self.0.limits.scheduler.queue
     }
 
     /// The compiler of this host.

@@ -11,7 +11,9 @@ pub struct Resources {
     pub threads: usize,
     /// Memory that is resident, in KiB.
     pub resident_kib: usize,
-    /// The part of it that no file backs: heaps and stacks.
+    /// The most memory that has been resident, in KiB.
+    pub peak_kib: usize,
+    /// The part of the resident memory that no file backs: heaps and stacks.
     pub anonymous_kib: usize,
 }
 
@@ -28,6 +30,7 @@ impl Resources {
             files,
             threads: number("Threads:")?,
             resident_kib: number("VmRSS:")?,
+            peak_kib: number("VmHWM:")?,
             anonymous_kib: number("RssAnon:")?,
         })
     }

@@ -1,7 +1,9 @@
 //! Code that computes, allocates, prints or compiles without end.
 
 use futures::future::join_all;
-use oprc_tests::{Class, Kind, Reply, Server, eventually, guests, heavy_components, run};
+use oprc_tests::{
+    Class, Kind, Reply, Resources, Server, eventually, guests, heavy_components, run,
+};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -34,15 +36,6 @@ async fn assert_loops_end(class: &Class) {
             reply.problem(Code::CpuLimit);
         }
     }
-}
-
-/// The largest resident memory that a process has had.
-fn peak_mib(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmHWM:");
-    words.nth(1).unwrap().parse::<u64>().unwrap() / 1024
 }
 
 #[test]
@@ -130,7 +123,8 @@ fn endless_allocation_in_64_objects_fits_into_a_host_with_1_gib() {
         let alone = call_objects(&class, "hoard-without-end", 1).await;
         alone[0].problem(Code::MemoryLimit);
         neighbour.assert_unharmed().await;
-        let peak: u64 = server.pids().into_iter().map(peak_mib).sum();
+        let peak_mib = |pid| Resources::of(pid).unwrap().peak_kib / 1024;
+        let peak: usize = server.pids().into_iter().map(peak_mib).sum();
         assert!(peak < 1024, "{peak} MiB");
     });
 }

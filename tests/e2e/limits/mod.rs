@@ -7,6 +7,7 @@ mod concurrency_limit;
 mod file_descriptor_limit;
 mod host_fairness;
 mod identifiers;
+mod memory;
 mod overload;
 mod rate_limits;
 mod slow_clients;

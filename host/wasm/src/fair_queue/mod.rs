@@ -251,7 +251,7 @@ impl Releaser {
         let charged = || Duration::from_nanos(shared.charged.load(Ordering::Relaxed));
         let mut round = ROUND_MIN;
         while !self.end_if_idle() {
-            self.release(round * shared.threads);
+            self.release(round);
             let (begun, charged_before) = (Instant::now(), charged());
             yield_now().await;
             let of_steps = charged().saturating_sub(charged_before);
@@ -266,17 +266,18 @@ impl Releaser {
         self.has_ended
     }
 
-    /// Releases steps that will probably take `time` together.
+    /// Releases steps that will probably keep each thread busy for `time`.
     fn release(&self, time: Duration) {
         let mut released = Duration::ZERO;
-        while released < time {
+        while released < time * self.queue.0.threads {
             let next = self.queue.0.state.lock().tree.pop();
             let Some((WaitingStep { flow, release }, cost)) = next else {
                 return;
             };
             // The step of a task that no longer waits ends here, without a cost.
             drop(release.send(Step::new(flow)));
-            released += cost.map_or(ROUND_MIN, Duration::from_nanos);
+            // However long a step is, it occupies only one thread.
+            released += cost.map_or(time, Duration::from_nanos).min(time);
         }
     }
 }

@@ -1,6 +1,6 @@
 use std::future::pending;
 
-use futures::FutureExt as _;
+use futures::FutureExt;
 use oprc_types::future::yield_to_ready_tasks;
 use tokio::task::JoinSet;
 
@@ -67,4 +67,21 @@ async fn nested_and_abandoned_work_blocks_nothing() {
         });
     }
     assert_eq!(tasks.join_all().await.into_iter().sum::<u32>(), 19_900);
+}
+
+#[tokio::test]
+async fn round_has_a_long_step_for_each_thread() {
+    let queue = FairQueue::new(3);
+    let flows = [(); 5].map(|()| messages(&queue, "A"));
+    flows[0].step().await.cost = ROUND_MAX * 10;
+
+    let mut steps: Vec<_> = flows.iter().map(|flow| Box::pin(flow.step())).collect();
+    let mut release_count = || steps.iter_mut().filter_map(FutureExt::now_or_never).count();
+    assert_eq!(release_count(), 0);
+    let releaser = Releaser {
+        queue,
+        has_ended: true,
+    };
+    releaser.release(ROUND_MIN);
+    assert_eq!(release_count(), 3);
 }

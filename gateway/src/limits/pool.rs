@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
+use futures::future::select_all;
 use oprc_telemetry::metrics::Counter;
 use oprc_types::access::SHARES;
 use parking_lot::Mutex;
@@ -140,15 +141,22 @@ impl Pool {
     }
 
     /// Waits for a unit, behind at most one share of each other consumer and each other `subject`.
-    /// Returns the unit, and what counts it for those two.
+    /// The unit counts for the first of `consumers` whose share has room, so they get no more units
+    /// together than apart, and the backlog of one does not delay the others. Returns the unit, and
+    /// what counts it for that consumer and for the subject.
     pub(crate) async fn take_turn(
         &self,
-        consumer: Option<Consumer<'_>>,
+        consumers: &[Consumer<'_>],
         subject: &str,
     ) -> (Permit, [Option<OwnShare>; 2]) {
-        let of_consumer = match consumer {
-            Some(consumer) => Some(self.own_turn(consumer).await),
-            None => None,
+        let of_consumer = if consumers.is_empty() {
+            None
+        } else {
+            let mut turns = Vec::with_capacity(consumers.len());
+            for &consumer in consumers {
+                turns.push(Box::pin(self.own_turn(consumer)));
+            }
+            Some(select_all(turns).await.0)
         };
         // No name of a consumer begins with a slash.
         let subject = Consumer {
@@ -331,7 +339,7 @@ mod tests {
     #[tokio::test]
     async fn consumer_waits_only_behind_itself() {
         let pool = Pool::new(10, "units");
-        let turn = |name, subject| pool.take_turn(Some(consumer(name)), subject);
+        let turn = async |name, subject| pool.take_turn(&[consumer(name)], subject).await;
         let (unit, own) = turn("jwt:eve", "hers").await;
         let mut second = Box::pin(pool.wait_for(consumer("jwt:eve")));
         assert!((&mut second).now_or_never().is_none());
@@ -342,5 +350,22 @@ mod tests {
         assert!(pool.in_use() == 0 && (&mut second).now_or_never().is_none());
         drop(own);
         assert!(second.await.is_ok());
+    }
+
+    #[test]
+    fn common_turns_count_for_the_shares_of_their_consumers() {
+        let pool = Pool::new(40, "units");
+        let [eve, visitor, ann] = ["jwt:eve", "10.0.0.1", "jwt:ann"].map(consumer);
+        let turn = |consumers: &[Consumer<'_>], subject: &str| {
+            pool.take_turn(consumers, subject).now_or_never()
+        };
+        let of_both = (0..40).map_while(|subject| turn(&[eve, visitor], &subject.to_string()));
+        let of_both: Vec<_> = of_both.collect();
+        assert_eq!(of_both.len(), 8);
+        assert!(turn(&[eve], "own").is_none());
+        assert!(turn(&[eve, visitor, ann], "popular").is_some());
+
+        drop(of_both);
+        assert!(pool.ledger.lock().is_empty() && pool.in_use() == 0);
     }
 }

@@ -50,6 +50,9 @@ const OUTAGE_MIN: Duration = Duration::from_secs(10);
 /// not delay the subscribers of others. It still counts for its own user.
 const QUEUE_PERMIT_TIME_MAX: Duration = Duration::from_millis(250);
 
+/// A shared run waits for the shares of at most this many of its subscribers.
+const PAYERS_MAX: usize = 8;
+
 /// From one run to the next, so that the commits of a busy object share runs.
 const RUN_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// A run that has read the clock is repeated after this time.
@@ -120,8 +123,8 @@ impl Part {
     }
 }
 
-/// The callers that runs serve, by their names, each with its number of subscriptions. While there
-/// is only one, the runs count for its shares.
+/// The callers that runs serve, by their names, each with its number of subscriptions. All keys
+/// have the empty name.
 pub(super) type Payers = Arc<Mutex<HashMap<String, (Caller, usize)>>>;
 
 /// When the next run is due.
@@ -300,18 +303,22 @@ impl Runs {
 
     async fn attempt(&mut self, part: Part) -> Result<Invoked> {
         let queue = self.context.state.limits.live_runs(&self.call.class);
-        let payer = self.payer();
+        let payers = self.payers();
+        // Only a sole subscriber also pays for the call. Otherwise the other calls of one subscriber
+        // could make the run fail for all.
+        let payer = payers.first().filter(|_| payers.len() == 1);
         let LiveCall { object, method, .. } = &*self.call;
         let subject = object.as_ref().map_or(method.as_str(), ObjectId::as_str);
         // The one run that a crowd waits for does not wait behind the verdicts of that crowd.
         let subject = format!("{}/{subject}", u8::from(part == Part::Shared));
-        let consumer = payer.as_ref().unwrap_or(&self.context.caller).consumer();
-        let (slot, _shares) = queue.take_turn(consumer, &subject).await;
+        let callers = payers.iter().chain([&self.context.caller]);
+        let consumers: Vec<_> = callers.filter_map(Caller::consumer).collect();
+        let (slot, _shares) = queue.take_turn(&consumers, &subject).await;
 
         let mut call = Box::pin(async {
             self.renew_watch().await?;
             self.begun = Instant::now();
-            self.call(part, payer.clone()).await
+            self.call(part, payer.cloned()).await
         });
         if let Ok(result) = timeout(QUEUE_PERMIT_TIME_MAX, &mut call).await {
             return result;
@@ -320,11 +327,15 @@ impl Runs {
         call.await
     }
 
-    /// The only user or visitor that a shared run serves.
-    fn payer(&self) -> Option<Caller> {
+    /// Up to [`PAYERS_MAX`] of the users and visitors that a shared run serves. Empty if the run
+    /// also serves a key, which has no share.
+    fn payers(&self) -> Vec<Caller> {
         let payers = self.payers.lock();
-        let (caller, _) = payers.values().next().filter(|_| payers.len() == 1)?;
-        caller.consumer().map(|_| caller.clone())
+        if payers.contains_key("") {
+            return Vec::new();
+        }
+        let some = payers.values().take(PAYERS_MAX);
+        some.map(|(caller, _)| caller.clone()).collect()
     }
 
     async fn renew_watch(&mut self) -> Result<()> {

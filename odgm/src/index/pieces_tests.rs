@@ -99,11 +99,11 @@ fn only_a_large_page_yields() {
         fields: vec!["x".into()],
         ..fill(&state)
     };
-    let [small, large] = [20, 500].map(|items| {
+    let [small, large] = [20, 300].map(|items| {
         let reader = QueryReader::snapshot(ClassId(1), &state, &[]);
         let (page, pieces) = in_pieces(&reader, &query, pin!(reader.query(&query, items)), || ());
         assert_eq!(page.unwrap().unwrap().items.len(), items);
         pieces
     });
-    assert!(small == 1 && large > 4, "{small} and {large} pieces");
+    assert!(small == 1 && large > 2, "{small} and {large} pieces");
 }

@@ -216,10 +216,15 @@ async fn event_source_gets_a_transient_fault_as_a_stream_that_ends() {
     }
 }
 
-/// The host returns all events in one page. The fourth block takes it past 1 MiB.
+/// The host returns all events in one page, and the gateway has memory for one event. The first
+/// read only shows how much memory the replay needs.
 #[tokio::test]
-async fn replayed_page_ends_by_its_encoded_size() {
-    let server = start().await;
+async fn replay_reads_again_what_it_has_no_memory_for() {
+    let server = start_with(GatewayConfig {
+        replay_bytes_max: 400_000,
+        ..GatewayConfig::default()
+    })
+    .await;
     let object = object();
     for _ in 0..6 {
         let payload = format!("\"{}\"", "x".repeat(300_000));
@@ -229,7 +234,7 @@ async fn replayed_page_ends_by_its_encoded_size() {
     let mut stream = EventStream::open(&server, &oldest).await;
     stream.expect(r#""version":6,"#).await;
     assert_eq!(stream.text.matches(r#""version":"#).count(), 6);
-    assert_eq!(replay_positions(&server.host), [0, 4]);
+    assert_eq!(replay_positions(&server.host), [0, 0, 1, 2, 3, 4, 5]);
 }
 
 #[tokio::test]

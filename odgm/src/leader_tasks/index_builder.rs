@@ -23,11 +23,10 @@ use crate::partition::handle::Partition;
 use crate::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
 use crate::storage::ReplicaState;
 
-/// Objects that one entry adds to an index. Commits wait for a few milliseconds while it is
-/// applied.
+/// The most objects that one entry adds to an index.
 const OBJECTS_PER_ENTRY: usize = 256;
-/// Size of the values that one entry reads. A single object may have more.
-const BYTES_PER_ENTRY: usize = 1024 * 1024;
+/// The work of replicas for each object, besides that for its values.
+const OBJECT_OVERHEAD_BYTES: usize = 512;
 /// Pause after a failure, and while all classes wait.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -39,7 +38,10 @@ enum Step {
     /// Define its indexes in any case, because an earlier definition may still take effect.
     Define,
     /// Add objects to an index that is not built.
-    Build,
+    Build {
+        /// The objects that the last entry has added; 0 if it was a definition.
+        last_objects: usize,
+    },
     /// Nothing before this time, at which a standby index ends.
     Wait { until_ms: u64 },
     /// Nothing: its indexes are complete.
@@ -104,68 +106,85 @@ async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Res
     if may_differ && definitions.ne(&indexes) {
         *step = Step::Define;
     }
-    let operation = if *step == Step::Define {
-        IndexOperation::Define(DefineIndexes {
+    let (operation, bytes) = if *step == Step::Define {
+        let define = DefineIndexes {
             revision: class.revision,
             indexes,
-        })
+        };
+        (IndexOperation::Define(define), OBJECT_OVERHEAD_BYTES)
     } else if let Some(index) = stored.items.iter().find(|index| !index.is_built) {
         partition.check_class_space(class.id)?;
-        IndexOperation::Build(next_objects(partition, class.id, index.clone()).await?)
+        let (build, bytes) = next_objects(partition, class.id, index.clone(), *step).await?;
+        (IndexOperation::Build(build), bytes)
     } else {
         let ends = class.standby_indexes.iter().map(|index| index.until_ms);
         let next_end = ends.filter(|end| *end > now_ms).min();
         *step = next_end.map_or(Step::Done, |until_ms| Step::Wait { until_ms });
         return Ok(());
     };
+    let last_objects = match &operation {
+        IndexOperation::Build(build) => build.objects.len(),
+        _ => 0,
+    };
     let change = IndexChange {
         class: class.id,
         operation: Some(operation),
     };
-    partition.change_indexes(change).await?;
-    *step = Step::Build;
+    partition.change_indexes(change, bytes).await?;
+    *step = Step::Build { last_objects };
     Ok(())
 }
 
-/// Lists the objects that the next entry adds to an index.
+/// Lists the objects that the next entry adds to an index. Also returns the work for them, in
+/// bytes.
 async fn next_objects(
     partition: &Partition,
     class: ClassId,
     index: StoredIndex,
-) -> Result<BuildIndex, OdgmError> {
+    step: Step,
+) -> Result<(BuildIndex, usize), OdgmError> {
     let reader = partition.reader();
-    let search = move |state: &ReplicaState| -> Result<BuildIndex, OdgmError> {
-        let (found, more) = reader.objects(class, "", &index.built_through, OBJECTS_PER_ENTRY)?;
+    let step_bytes = partition.background_step_bytes(class);
+    // Objects that do not fit into the entry are listed in vain.
+    let objects_max = match step {
+        Step::Build { last_objects } if last_objects > 0 => OBJECTS_PER_ENTRY.min(2 * last_objects),
+        _ => OBJECTS_PER_ENTRY,
+    };
+    let search = move |state: &ReplicaState| -> Result<(BuildIndex, usize), OdgmError> {
+        let (found, more) = reader.objects(class, "", &index.built_through, objects_max)?;
         let found_all = found.len();
-        let objects = first_objects(found, |object| {
-            value_bytes(state, class, object, &index.definition)
+        let (objects, bytes) = first_objects(found, step_bytes, |object| {
+            Ok(OBJECT_OVERHEAD_BYTES + value_bytes(state, class, object, &index.definition)?)
         })?;
         let is_last = !more && objects.len() == found_all;
-        Ok(BuildIndex {
+        let build = BuildIndex {
             index: index.number,
             objects,
             is_last,
-        })
+        };
+        Ok((build, bytes))
     };
     partition.state().run_search(search).await
 }
 
-/// The ids of the first objects whose values have up to [`BYTES_PER_ENTRY`] together, but of at
-/// least one.
+/// The ids of the first objects that have up to `step_bytes` together, but of at least one. Also
+/// returns their bytes.
 fn first_objects(
     found: Vec<ObjectEntry>,
-    value_bytes: impl Fn(&str) -> Result<usize, OdgmError>,
-) -> Result<Vec<String>, OdgmError> {
+    step_bytes: usize,
+    object_bytes: impl Fn(&str) -> Result<usize, OdgmError>,
+) -> Result<(Vec<String>, usize), OdgmError> {
     let mut first = Vec::with_capacity(found.len());
     let mut bytes = 0;
     for ObjectEntry { id, .. } in found {
-        bytes += value_bytes(&id)?;
-        if bytes > BYTES_PER_ENTRY && !first.is_empty() {
+        let with_object = bytes + object_bytes(&id)?;
+        if with_object > step_bytes && !first.is_empty() {
             break;
         }
+        bytes = with_object;
         first.push(id);
     }
-    Ok(first)
+    Ok((first, bytes))
 }
 
 /// Size of the values that an index reads of an object.
@@ -195,17 +214,13 @@ mod tests {
             };
             (0..count).map(object).collect::<Vec<_>>()
         };
-        let taken = |bytes: usize| first_objects(found(8), |_| Ok(bytes)).unwrap().len();
-        assert_eq!(taken(BYTES_PER_ENTRY / 8), 8);
-        assert_eq!(taken(BYTES_PER_ENTRY / 8 + 1), 7);
-        assert_eq!(
-            taken(BYTES_PER_ENTRY + 1),
-            1,
-            "a single object may have more"
-        );
-        assert_eq!(
-            first_objects(found(0), |_| Ok(1)).unwrap(),
-            Vec::<String>::new()
-        );
+        let taken = |count, bytes: usize| {
+            let (objects, bytes) = first_objects(found(count), 800, |_| Ok(bytes)).unwrap();
+            (objects.len(), bytes)
+        };
+        assert_eq!(taken(8, 100), (8, 800));
+        assert_eq!(taken(8, 101), (7, 707));
+        assert_eq!(taken(8, 801), (1, 801), "a single object may have more");
+        assert_eq!(taken(0, 1), (0, 0));
     }
 }

@@ -28,7 +28,7 @@ use crate::storage::PageRange;
 const INTERVAL: Duration = Duration::from_mins(1);
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
-/// Timers that are examined for one entry.
+/// The most timers that are examined for one entry.
 const TIMERS_PER_ENTRY: usize = 1_024;
 /// Durable turns that one entry gives up. It also sends the messages that have waited for them.
 const LOCKS_PER_ENTRY: usize = 4;
@@ -121,8 +121,9 @@ async fn delete_classes(
     let mut next = Some(ReadyKey::first_at(partition.now_ms()));
     while let Some(from) = next {
         let classes = classes.clone();
+        let items = TIMERS_PER_ENTRY.min(partition.messages_per_step());
         let search = state.run_search(move |state| {
-            timers_of_classes(state, &classes, from, TIMERS_PER_ENTRY, BYTES_PER_ENTRY)
+            timers_of_classes(state, &classes, from, items, BYTES_PER_ENTRY)
         });
         let scan = search.await?;
         next = scan.next;

@@ -29,7 +29,7 @@ const BATCH_ITEMS: usize = 512;
 const BATCH_BYTES: usize = 512 * 1024;
 /// Time for the delivery of a batch.
 const DELIVER_MS: u64 = 5_000;
-/// Messages that one entry deletes from the outbox.
+/// The most messages that one entry deletes from the outbox.
 const TRIM_MAX: usize = 1_024;
 
 /// The pauses after failed deliveries.
@@ -258,7 +258,8 @@ async fn trim(
 ) -> Result<(), Problem> {
     while *trimmed < through {
         let outbox = partition.messages().outbox(to_partition)?;
-        let Some(step) = outbox.numbers(through).take(TRIM_MAX).last() else {
+        let count = TRIM_MAX.min(partition.messages_per_step());
+        let Some(step) = outbox.numbers(through).take(count).last() else {
             // The receiver has accepted messages that a recovery has lost here.
             *trimmed = through;
             return Ok(());

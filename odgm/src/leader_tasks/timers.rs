@@ -15,11 +15,10 @@ use crate::partition::handle::Partition;
 use crate::records::{FireTimers, MessageOperation, ReadyKey};
 use crate::storage::ReplicaState;
 
-/// Timers that one entry fires.
-const TIMERS_PER_ENTRY: u32 = 256;
-/// Pause after a full entry. With [`TIMERS_PER_ENTRY`], each partition fires about 5,000 timers per
-/// second.
-const FULL_ENTRY_PAUSE: Duration = Duration::from_millis(50);
+/// The most timers that one entry fires.
+const TIMERS_PER_ENTRY: usize = 256;
+/// Pause for each timer of a full entry. So each partition fires about 5,000 timers per second.
+const PAUSE_PER_TIMER: Duration = Duration::from_micros(200);
 /// Pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Longest sleep before the clock is read again, because it may be corrected meanwhile.
@@ -105,16 +104,21 @@ async fn fire_due(
     if due_ms > now {
         return Ok(Some(Duration::from_millis(due_ms - now).min(SLEEP_MAX)));
     }
+    // The limit of an entry counts as its work, so it is no higher than needed.
+    let timers_max = TIMERS_PER_ENTRY.min(partition.messages_per_step());
+    let due = ReadyKey::first_at(due_ms)..ReadyKey::first_at(now + 1);
+    let count = move |state: &ReplicaState| Messages(state).count_timers(due.clone(), timers_max);
+    let limit = partition.state().run_search(count).await?.max(1) as u32;
     failpoint("before-tick");
     let fire = MessageOperation::FireTimers(FireTimers {
         from_ms: search.from_ms,
-        limit: TIMERS_PER_ENTRY,
+        limit,
     });
     match partition.change_messages(fire).await {
         Ok(fired) => {
             failpoint("after-tick");
-            if fired >= u64::from(TIMERS_PER_ENTRY) {
-                tokio::time::sleep(FULL_ENTRY_PAUSE).await;
+            if fired >= timers_max as u64 {
+                tokio::time::sleep(PAUSE_PER_TIMER * limit).await;
             }
             Ok(Some(Duration::ZERO))
         }

@@ -497,6 +497,16 @@ impl<'s> Messages<'s> {
         timers.map(|key, _| keys::parse_at(key)).next().transpose()
     }
 
+    /// The number of timers in a range, up to `limit`.
+    pub(crate) fn count_timers(
+        self,
+        range: Range<ReadyKey>,
+        limit: usize,
+    ) -> Result<usize, OdgmError> {
+        let timers = self.range(&keys::TIMER.at(range.start), &keys::TIMER.at(range.end));
+        timers.map(|_, _| Ok(1_usize)).take(limit).sum()
+    }
+
     /// Returns up to `items` timers of an object whose names follow `after`, ordered by name, and
     /// whether more follow. The page ends when the size of their messages has reached `bytes`.
     pub fn timers(

@@ -55,7 +55,7 @@ pub(super) struct Submission {
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
     /// Its part of the bytes that its class may have in flight.
-    pub(super) permit: Option<BytesPermit>,
+    pub(super) permit: BytesPermit,
     /// Its commits in the conflict table.
     pub(super) intent: Option<IntentGuard>,
     pub(super) caller: oneshot::Sender<Answer>,
@@ -176,12 +176,12 @@ impl Proposer {
         }
         let mut builder = EntryBuilder::new(self.group.now_ms(), self.group.expiry_lag_ms());
         let mut callers = Vec::with_capacity(entry.len());
-        let mut permits = Vec::new();
+        let mut permits = Vec::with_capacity(entry.len());
         let mut intents = Vec::with_capacity(entry.len());
         for submission in entry {
             builder.add(submission.content);
             callers.push(submission.caller);
-            permits.extend(submission.permit);
+            permits.push(submission.permit);
             intents.extend(submission.intent);
         }
         let (commits, reply_indexes) = builder.finish();
@@ -195,10 +195,13 @@ impl Proposer {
             group.is_some_and(|group| group.is_leader() && !group.has_lost_quorum())
         };
         let answered = answer_callers(outcome, callers, can_commit, CHECK_INTERVAL);
-        tokio::spawn(answered.map(move |()| drop((permit, permits))));
+        tokio::spawn(answered.map(move |()| drop(permit)));
         let poison = self.group.poison().clone();
         let done = move |result: Result<_, _>| {
             drop(intents); // before the callers' next reads
+            if result.is_ok() {
+                permits.into_iter().for_each(BytesPermit::applied);
+            }
             let _ = sender.send(result.map_err(|error| proposal_failed(error, &poison)));
         };
         let command = SharedOperation::Commits(commits).into();
@@ -240,9 +243,10 @@ fn take_entry(
 
 #[cfg(test)]
 mod tests {
-    use oprc_types::id::PartitionId;
+    use oprc_types::id::{ClassId, PartitionId};
 
     use super::*;
+    use crate::partition::bytes_in_flight::{BytesInFlight, Lane, Work};
     use crate::records::Commit;
 
     #[test]
@@ -258,13 +262,21 @@ mod tests {
         let submit = |bytes, commits| {
             let (caller, answer) = oneshot::channel();
             let commits = vec![(PartitionId(1), Commit::default()); commits];
+            let Ok(permit) = BytesInFlight::default().acquire(Work {
+                class: ClassId(1),
+                lane: Lane::Small,
+                bytes,
+                limit_bytes: bytes,
+            }) else {
+                panic!("an empty lane admits any work");
+            };
             assert!(
                 sender
                     .try_send(Submission {
                         intent: None,
                         content: Content::Commits(commits),
                         bytes,
-                        permit: None,
+                        permit,
                         caller
                     })
                     .is_ok()

@@ -18,7 +18,7 @@ use crate::storage::range_deletion::SMALL_RANGE_BYTES_MAX;
 
 /// Counted for each message that a commit sends or timer that it cancels: each replica changes
 /// several records for it.
-const MESSAGE_OVERHEAD_BYTES: usize = 512;
+pub(super) const MESSAGE_OVERHEAD_BYTES: usize = 512;
 /// The same for the commit itself, and each field and event. Replicas need time for each, however
 /// small it is.
 const ITEM_OVERHEAD_BYTES: usize = 256;
@@ -59,6 +59,17 @@ pub(super) fn command_bytes(
         | MessageOperation::ForgetWorkflows(_) => return Ok(ENTRY_BYTES_MAX),
     };
     Ok(operation.encoded_len() + messages * MESSAGE_OVERHEAD_BYTES)
+}
+
+/// How many of the first items, with these `sizes`, fit into `step_bytes`. The first item always
+/// fits.
+pub(super) fn items_in_step(sizes: impl Iterator<Item = usize>, step_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let fitting = sizes.enumerate().take_while(|(position, size)| {
+        bytes += size;
+        *position == 0 || bytes <= step_bytes
+    });
+    fitting.count()
 }
 
 /// The work for the indexes of an object.

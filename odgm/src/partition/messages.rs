@@ -10,7 +10,8 @@ use oprc_types::limits::MIB;
 use oprc_types::wire::{CloseConnection, Emitted, JobKind, TaskRun};
 use tokio::time::timeout;
 
-use super::commit_work::command_bytes;
+use super::bytes_in_flight::Lane;
+use super::commit_work::{MESSAGE_OVERHEAD_BYTES, command_bytes, items_in_step};
 use super::group_command::COMMAND_MAX;
 use super::handle::Partition;
 use super::problems::{not_leader, stopped_while_pending, unconfirmed};
@@ -249,9 +250,7 @@ impl Partition {
             let partition = self.clone();
             let task = self.log.spawn(async move {
                 let _until_outcome = sender_lock;
-                let class = batch.messages.first().map_or(ClassId::NONE, Message::owner);
-                let operation = MessageOperation::Accept(batch);
-                partition.run_for_class(class, operation).await?.number()
+                partition.accept_in_steps(batch).await
             });
             let result = task.await.ok().flatten();
             result.unwrap_or_else(|| Err(stopped_while_pending(&self.log.poison)))
@@ -261,14 +260,43 @@ impl Partition {
             .unwrap_or_else(|_| Err(unconfirmed()))
     }
 
+    /// Accepts a batch with as many entries as the window of its class demands. Returns the new
+    /// high-water mark.
+    async fn accept_in_steps(&self, mut batch: AcceptMessages) -> Result<u64, Problem> {
+        loop {
+            let class = batch.messages.first().map_or(ClassId::NONE, Message::owner);
+            let sizes = batch.messages.iter();
+            let sizes = sizes.map(|message| message.bytes() + MESSAGE_OVERHEAD_BYTES);
+            let count = items_in_step(sizes, self.log.in_flight.step_bytes(class, Lane::Large));
+            let rest = AcceptMessages {
+                first: batch.first.saturating_add(count as u64),
+                messages: batch.messages.split_off(count),
+                ..batch
+            };
+            let reply = self.run_for_class(class, MessageOperation::Accept(batch));
+            let mark = reply.await?.number()?;
+            // After a gap, the partition would ignore the rest.
+            if rest.messages.is_empty() || mark.saturating_add(1) < rest.first {
+                return Ok(mark);
+            }
+            batch = rest;
+        }
+    }
+
     /// Runs an operation that replies with the number of changed records, and that has no data of a
-    /// class. Each caller has only one of them in flight.
+    /// class, as background work.
     pub(crate) async fn change_messages(
         &self,
         operation: MessageOperation,
     ) -> Result<u64, Problem> {
+        let term = self.leader_term()?;
         let bytes = command_bytes(self.state(), &operation)?;
-        self.submit_command(operation, bytes, None).await?.number()
+        let permit = self
+            .wait_for_bytes(ClassId::NONE, Lane::Background, bytes)
+            .await?;
+        self.submit_command(term, operation, bytes, permit)
+            .await?
+            .number()
     }
 
     /// Runs an operation when it fits into the bytes that a class may have in flight.
@@ -277,15 +305,18 @@ impl Partition {
         class: ClassId,
         operation: MessageOperation,
     ) -> Result<MessageReply, Problem> {
+        let term = self.leader_term()?;
         let bytes = command_bytes(self.state(), &operation)?;
-        let permit = self.wait_for_bytes(class, bytes).await?;
+        let permit = self
+            .wait_for_bytes(class, Lane::of_commit(bytes), bytes)
+            .await?;
         // After the wait, so that the entries before this one count.
         match &operation {
             MessageOperation::Enqueue(_) => self.admit_call(class)?,
             MessageOperation::Accept(_) => self.check_space()?,
             _ => {}
         }
-        self.submit_command(operation, bytes, permit).await
+        self.submit_command(term, operation, bytes, permit).await
     }
 
     /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls

@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassId;
-use oprc_types::limits::MIB;
+use oprc_types::limits::{KIB, MIB};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::batch_proposer::Submission;
-use super::bytes_in_flight::{BytesPermit, SMALL_COMMIT_BYTES_MAX};
-use super::commit_work::{index_bytes, work_bytes};
+use super::batch_proposer::{ENTRY_BYTES_MAX, Submission};
+use super::bytes_in_flight::{
+    BytesPermit, LIMIT_BYTES_DEFAULT, Lane, SMALL_COMMIT_BYTES_MAX, Work,
+};
+use super::commit_work::{MESSAGE_OVERHEAD_BYTES, index_bytes, work_bytes};
 use super::conflicts::{CommitCheck, conflict, intent_writes};
 use super::entry_builder::Content;
 use super::handle::Partition;
@@ -129,7 +131,7 @@ impl Partition {
     }
 
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which
-    /// they are submitted. A large commit first waits until its class has few bytes in flight.
+    /// they are submitted. A commit first waits until it fits into the window of its class.
     ///
     /// # Errors
     /// Those of [`Self::commit`]. The commit has no effect then.
@@ -222,7 +224,9 @@ impl Partition {
             check_size(&first.object, commits.len(), log_bytes)?;
             let _waiting = self.begin_wait(first, log_bytes, space)?;
             let bytes = log_bytes + work;
-            let permit = self.wait_for_bytes(first.class, bytes).await?;
+            let permit = self
+                .wait_for_bytes(first.class, Lane::of_commit(bytes), bytes)
+                .await?;
             let slot = self.queue_slot().await?;
             // After the waits, so that the commits before this one count.
             if space == Space::Needed {
@@ -269,18 +273,20 @@ impl Partition {
     }
 
     /// Queues a command that changes the partition's messages, and waits until it is applied.
-    /// `bytes` and `permit` are those of [`Self::wait_for_bytes`].
+    /// `bytes` and `permit` are those of [`Self::wait_for_bytes`], and `term` is the leader's term
+    /// before that wait.
     ///
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub(super) async fn submit_command(
         &self,
+        term: u64,
         operation: MessageOperation,
         bytes: usize,
-        permit: Option<BytesPermit>,
+        permit: BytesPermit,
     ) -> Result<MessageReply, Problem> {
         let command = Box::new(MessageCommand {
-            term: self.leader_term()?,
+            term,
             operation: Some(operation),
         });
         if self.log.group.has_lost_quorum() {
@@ -299,8 +305,12 @@ impl Partition {
 
     /// Waits until the queue of the proposer has capacity.
     async fn queue_slot(&self) -> Result<mpsc::Permit<'_, Submission>, Problem> {
-        let stopped = |_| stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun);
-        self.log.commits.reserve().await.map_err(stopped)
+        let slot = self.log.commits.reserve().await;
+        slot.map_err(|_| self.stopped_before_submission())
+    }
+
+    fn stopped_before_submission(&self) -> Problem {
+        stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun)
     }
 
     fn send(
@@ -308,7 +318,7 @@ impl Partition {
         slot: mpsc::Permit<'_, Submission>,
         content: Content,
         bytes: usize,
-        permit: Option<BytesPermit>,
+        permit: BytesPermit,
         intent: Option<IntentGuard>,
     ) -> oneshot::Receiver<Answer> {
         let (caller, answer) = oneshot::channel();
@@ -353,27 +363,53 @@ impl Partition {
     /// # Errors
     /// Those of [`Self::serving_term`]: without a majority, the entries before this one may never
     /// end.
-    pub(crate) async fn wait_for_bytes(
+    pub(super) async fn wait_for_bytes(
         &self,
         class: ClassId,
+        lane: Lane,
         bytes: usize,
-    ) -> Result<Option<BytesPermit>, Problem> {
-        self.log.in_flight.record_writer(class);
-        if bytes <= SMALL_COMMIT_BYTES_MAX {
-            return Ok(None);
-        }
-        let limit_kib = self.log.catalog.limits_of(class).in_flight_kib;
-        // Boxed, because it would make the future of each small commit larger.
+    ) -> Result<BytesPermit, Problem> {
+        let limit_bytes = match lane {
+            Lane::Small => usize::MAX,
+            Lane::Large => match self.log.catalog.limits_of(class).in_flight_kib {
+                0 => LIMIT_BYTES_DEFAULT,
+                kib => kib as usize * KIB,
+            },
+            Lane::Background => LIMIT_BYTES_DEFAULT,
+        };
+        let work = Work {
+            class,
+            lane,
+            bytes,
+            limit_bytes,
+        };
+        let waiting = match self.log.in_flight.acquire(work) {
+            Ok(permit) => return Ok(permit),
+            Err(waiting) => waiting,
+        };
+        // Boxed, because it would make the future of each commit larger.
         Box::pin(async {
-            let mut acquired = pin!(self.log.in_flight.acquire(class, bytes, limit_kib));
+            let mut permit = pin!(waiting.permit());
             loop {
-                if let Ok(permit) = timeout(CHECK_INTERVAL, &mut acquired).await {
-                    return Ok(permit);
+                if let Ok(permit) = timeout(CHECK_INTERVAL, &mut permit).await {
+                    return permit.ok_or_else(|| self.stopped_before_submission());
                 }
                 self.serving_term()?;
             }
         })
         .await
+    }
+
+    /// The size that the next entry of background work for a class should have. It is small while
+    /// a light class writes to the log.
+    pub(crate) fn background_step_bytes(&self, class: ClassId) -> usize {
+        let step_bytes = self.log.in_flight.step_bytes(class, Lane::Background);
+        step_bytes.min(ENTRY_BYTES_MAX)
+    }
+
+    /// The messages or timers that the next entry of background work should change.
+    pub(crate) fn messages_per_step(&self) -> usize {
+        self.background_step_bytes(ClassId::NONE) / MESSAGE_OVERHEAD_BYTES
     }
 
     /// Returns the bytes that each replica reads and parses for the indexes of an object when it

@@ -11,6 +11,7 @@ mod damage;
 mod data_dir;
 mod data_rollback;
 mod disk_space;
+mod fair_log;
 mod fences;
 mod group_commit;
 mod indexes;

@@ -158,7 +158,7 @@ impl<T> FlowTree<T> {
     }
 
     /// Counts a step of `flow` as running. Outside [`Self::pop`], the flow must be
-    /// [uncontended](Self::is_uncontended).
+    /// [uncontended](Self::is_uncontended), or its path must have no [`Level::running_max`].
     pub(super) fn start(&mut self, flow: NodeId) {
         self.walk_up(flow, |tree, id| {
             tree.nodes[id.0].running += 1;

@@ -10,7 +10,7 @@
 //! waits for a released step. So a step may wait for other steps, or never run at all.
 //!
 //! Raft, the network and the calls of cheap methods bypass the queue. So does the only flow of a
-//! class while no step waits.
+//! class while no step waits, and so do messages and queries while no client calls.
 
 mod flow_tree;
 
@@ -18,7 +18,7 @@ use std::future::poll_fn;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -36,6 +36,9 @@ const ROUND_MIN: Duration = Duration::from_micros(200);
 /// A round grows up to this while the threads are busy with tasks that bypass the queue. The queue
 /// then gets as much time as these tasks, so a flood of cheap calls cannot starve messages.
 const ROUND_MAX: Duration = Duration::from_millis(4);
+/// Messages and queries queue only for this time after the call of a client. Otherwise hundreds of
+/// deliveries run together, and their commits share log entries, which takes less processor time.
+const CLIENT_TIME: Duration = Duration::from_secs(2);
 
 /// What a flow of a class does.
 #[derive(Debug, Clone, Copy)]
@@ -74,12 +77,16 @@ struct Shared {
     state: Mutex<State>,
     /// The cost of all finished steps, in nanoseconds.
     charged: AtomicU64,
+    /// Whether a client has called since [`State::client_seen`].
+    has_client: AtomicBool,
 }
 
 struct State {
     tree: FlowTree<WaitingStep>,
     /// Whether a [`Releaser`] exists.
     is_releasing: bool,
+    /// When a step has last found [`Shared::has_client`] set.
+    client_seen: Option<Instant>,
 }
 
 struct WaitingStep {
@@ -97,6 +104,8 @@ struct OpenFlow {
     node: NodeId,
     /// The runtime of requests. A step can end on a thread of lower priority.
     runtime: Handle,
+    /// See [`CLIENT_TIME`].
+    queues_for_clients: bool,
 }
 
 /// A step that runs. Dropping it charges `cost` to its flow.
@@ -117,12 +126,31 @@ impl FairQueue {
         let state = State {
             tree: FlowTree::new(),
             is_releasing: false,
+            client_seen: None,
         };
         Self(Arc::new(Shared {
             threads: threads as u32,
             state: Mutex::new(state),
             charged: AtomicU64::new(0),
+            has_client: AtomicBool::new(false),
         }))
+    }
+
+    /// Notes that a client waits for a call, so that messages and queries queue.
+    pub(crate) fn note_client(&self) {
+        // Most calls only read the flag, so its cache line stays shared among the processors.
+        if !self.0.has_client.load(Ordering::Relaxed) {
+            self.0.has_client.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a client has called within [`CLIENT_TIME`].
+    fn has_clients(&self, state: &mut State) -> bool {
+        let seen = &mut state.client_seen;
+        if self.0.has_client.swap(false, Ordering::Relaxed) {
+            *seen = Some(Instant::now());
+        }
+        seen.is_some_and(|seen| seen.elapsed() < CLIENT_TIME)
     }
 
     /// Opens a flow, on the runtime of requests. It shares its time with the open flows that have the same arguments.
@@ -153,6 +181,7 @@ impl FairQueue {
             queue: self.clone(),
             node,
             runtime: Handle::current(),
+            queues_for_clients: matches!(work, Work::Messages | Work::Queries),
         }))
     }
 }
@@ -180,7 +209,8 @@ impl Flow {
         loop {
             let released = {
                 let mut state = queue.0.state.lock();
-                if !state.is_releasing && state.tree.is_uncontended(*node) {
+                let is_alone = !state.is_releasing && state.tree.is_uncontended(*node);
+                if is_alone || (self.0.queues_for_clients && !queue.has_clients(&mut state)) {
                     state.tree.start(*node);
                     return Step::new(self.clone());
                 }

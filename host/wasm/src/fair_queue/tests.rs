@@ -6,13 +6,19 @@ use tokio::task::JoinSet;
 
 use super::*;
 
+fn with_clients(threads: usize) -> FairQueue {
+    let queue = FairQueue::new(threads);
+    queue.note_client();
+    queue
+}
+
 fn messages(queue: &FairQueue, class: &str) -> Flow {
     queue.flow(&ClassName::parse(class).unwrap(), Work::Messages)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_flow_of_a_class_does_not_wait() {
-    let queue = FairQueue::new(1);
+    let queue = with_clients(1);
     let _of_other_class = messages(&queue, "B");
     let flow = messages(&queue, "A");
     assert!(flow.step().now_or_never().is_some());
@@ -22,9 +28,9 @@ async fn only_flow_of_a_class_does_not_wait() {
     flow.step().await; // the cancelled step has not blocked the flow
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn task_beside_a_backlog_waits_for_few_steps() {
-    let queue = FairQueue::new(1);
+    let queue = with_clients(1);
     let finished = Arc::new(AtomicU64::new(0));
     let flows: Vec<_> = (0..2_000).map(|_| messages(&queue, "Busy")).collect();
     let mut backlog = JoinSet::new();
@@ -49,7 +55,7 @@ async fn task_beside_a_backlog_waits_for_few_steps() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nested_and_abandoned_work_blocks_nothing() {
-    let queue = FairQueue::new(2);
+    let queue = with_clients(2);
     let abandoned = messages(&queue, "A");
     let _other = messages(&queue, "A");
     let mut never_polled = Box::pin(async { abandoned.run(pin!(pending::<()>())).await });
@@ -69,9 +75,9 @@ async fn nested_and_abandoned_work_blocks_nothing() {
     assert_eq!(tasks.join_all().await.into_iter().sum::<u32>(), 19_900);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn round_has_a_long_step_for_each_thread() {
-    let queue = FairQueue::new(3);
+    let queue = with_clients(3);
     let flows = [(); 5].map(|()| messages(&queue, "A"));
     flows[0].step().await.cost = ROUND_MAX * 10;
 
@@ -84,4 +90,18 @@ async fn round_has_a_long_step_for_each_thread() {
     };
     releaser.release(ROUND_MIN);
     assert_eq!(release_count(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_queue_only_while_clients_call() {
+    let queue = FairQueue::new(1);
+    let [flow, _other] = [(); 2].map(|()| messages(&queue, "A"));
+    let waits = || flow.step().now_or_never().is_none();
+    assert!(!waits());
+    queue.note_client();
+    assert!(waits());
+    tokio::time::advance(CLIENT_TIME / 2).await;
+    assert!(waits());
+    tokio::time::advance(CLIENT_TIME).await;
+    assert!(!waits());
 }

@@ -259,6 +259,7 @@ impl LoadedComponent {
         method: &MethodName,
         deadline: Instant,
     ) -> Result<ClientGuard, Problem> {
+        self.limits.scheduler.queue.note_client();
         self.arrivals.add(class, method, deadline)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | A message is | until | and then |
 //! | --- | --- | --- |
-//! | ready | [`DeliveryWindow`] gives it a slot | running, or blocked if an unfinished turn has locked its object |
+//! | ready | [`DeliveryWindow`] gives it a slot, or lets it follow another message of its object | running, or blocked if an unfinished turn has locked its object |
 //! | blocked, without a slot | that turn ends | ready |
 //! | a task, queued without a slot | its class runs fewer than `tasks_max`, and this host is not handing over the partition | running |
 //! | external, queued without a slot | a worker is free for it | running |
@@ -16,6 +16,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use oprc_odgm::{
     CommitReply, MessageKind, Odgm, OdgmError, Partition, READY_HORIZON, ReadyEntry, ReadyKey,
     ReadyMessage, SettleAction, SettleMessage, Sleeper,
@@ -54,6 +55,9 @@ const PARTITION_RUNNING_MAX: usize = 128;
 /// Messages of all partitions of this host that run at the same time. Half of them can be of one
 /// class.
 const HOST_RUNNING_MAX: usize = 512;
+/// Messages of this host that follow another message of their object, without a slot. Half of them
+/// can be of one class.
+const HOST_FOLLOWERS_MAX: usize = 512;
 /// Messages of one partition that wait in memory for unfinished turns. Half of them can be of one
 /// class. Further ones are postponed, and so wait on the disk.
 const PARTITION_BLOCKED_MAX: usize = 1_024;
@@ -70,6 +74,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let slots = ClassPool::new(HOST_RUNNING_MAX);
+    let followers = ClassPool::new(HOST_FOLLOWERS_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::new(Isolation::new());
@@ -83,6 +88,7 @@ pub(crate) async fn run(
             partition,
             term,
             slots: slots.clone(),
+            followers: followers.clone(),
             blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
             starts,
             views: views.clone(),
@@ -104,6 +110,7 @@ struct DeliveryLoop {
     partition: Arc<Partition>,
     term: u64,
     slots: ClassPool,
+    followers: ClassPool,
     /// For the messages that wait for an unfinished turn.
     blocked: ClassPool,
     /// Tells the loop that a queued delivery no longer waits. Each does so at most once.
@@ -154,7 +161,7 @@ impl DeliveryLoop {
         mut deliveries: DeliveryTasks<Progress>,
         mut started: mpsc::UnboundedReceiver<ReadyKey>,
     ) {
-        let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX);
+        let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX, self.followers.clone());
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
         loop {
@@ -165,20 +172,35 @@ impl DeliveryLoop {
             });
             tokio::select! {
                 Some(key) = started.recv() => window.free_place(key),
-                Some(end) = deliveries.join_next() => match end {
-                    Progress::Delivery(end) => window.done(end),
-                    Progress::Long(entry, delivery) => {
-                        match delivery {
-                            LongDelivery::Blocked(_) => window.free_place(entry.key),
-                            _ => window.queue(&entry),
-                        }
-                        deliveries.spawn(self.clone().deliver_long(entry, delivery));
-                    }
-                },
+                Some(progress) = deliveries.join_next() => self.advance(progress, &mut window, &mut deliveries),
                 () = self.partition.wait_for_messages() => {}
                 Ok(()) = views.changed() => {}
                 () = self.wait_until(next_ms, &mut sleeper) => {}
             }
+        }
+    }
+
+    /// Notes how far a delivery has come, and all others that have returned: the deliveries of one
+    /// log entry end together, and share the next search.
+    fn advance(
+        self: &Arc<Self>,
+        first: Progress,
+        window: &mut DeliveryWindow,
+        deliveries: &mut DeliveryTasks<Progress>,
+    ) {
+        let mut next = Some(first);
+        while let Some(progress) = next {
+            match progress {
+                Progress::Delivery(end) => window.done(end),
+                Progress::Long(entry, delivery) => {
+                    match delivery {
+                        LongDelivery::Blocked(_) => window.free_place(entry.key),
+                        _ => window.queue(&entry),
+                    }
+                    deliveries.spawn(self.clone().deliver_long(entry, delivery));
+                }
+            }
+            next = deliveries.join_next().now_or_never().flatten();
         }
     }
 
@@ -189,7 +211,8 @@ impl DeliveryLoop {
         deliveries: &mut DeliveryTasks<Progress>,
     ) -> Result<Option<u64>, OdgmError> {
         for entry in window.take_retries() {
-            deliveries.spawn(self.clone().deliver_ready(entry));
+            let follows = window.is_following(entry.key);
+            deliveries.spawn(self.clone().deliver_ready(entry, follows));
         }
         // the clock first: what becomes ready after this has no earlier time
         let mut search = window.search(self.partition.messages().clock_ms()?);
@@ -198,7 +221,8 @@ impl DeliveryLoop {
             let is_last = page.len() < PAGE_MESSAGES;
             let fill = window.fill(search, page, is_last, self.partition.now_ms());
             for entry in fill.ready {
-                deliveries.spawn(self.clone().deliver_ready(entry));
+                let follows = window.is_following(entry.key);
+                deliveries.spawn(self.clone().deliver_ready(entry, follows));
             }
             let Some(rest) = fill.search else {
                 return Ok(fill.next_ms);
@@ -215,10 +239,10 @@ impl DeliveryLoop {
         sleeper.sleep(left.min(READY_HORIZON)).await;
     }
 
-    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> Progress {
+    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry, follows: bool) -> Progress {
         let queue = self.turns.classes.runtime.fair_queue();
         let flow = queue.flow(&entry.class, Work::Messages);
-        let delivered = flow.run(pin!(self.deliver(&entry))).await;
+        let delivered = flow.run(pin!(self.deliver(&entry, follows))).await;
         drop(flow);
         match delivered {
             Ok(Some(delivery)) => Progress::Long(entry, delivery),
@@ -309,8 +333,16 @@ impl DeliveryLoop {
     ///
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
-    async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<LongDelivery>, Problem> {
-        let _slot = self.slots.wait(&entry.class).await;
+    async fn deliver(
+        &self,
+        entry: &ReadyEntry,
+        follows: bool,
+    ) -> Result<Option<LongDelivery>, Problem> {
+        let _slot = if follows {
+            None
+        } else {
+            Some(self.slots.wait(&entry.class).await)
+        };
         // While a group is split, this host still leads it, but must not run the messages of
         // partitions that leave it.
         self.partition.leader_term()?;

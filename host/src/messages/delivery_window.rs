@@ -7,6 +7,11 @@
 //!
 //! The same holds for a function whose calls wait for `tasks_max` or for a worker. Only the first
 //! few wait in memory. The others stay on the disk, where they cost nothing.
+//!
+//! An object runs one turn at a time, so it gets only one slot. While a message of the object is
+//! being delivered, further ones *follow* it without a slot. They wait in the object's mailbox, so
+//! that their commits are pipelined. Followers are limited for each object and for the host, and the
+//! other messages of the object stay on the disk.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,23 +27,40 @@ const LAST_KEY: ReadyKey = ReadyKey {
     nth: u32::MAX,
 };
 
-/// Messages that wait for the same thing: those of a class, or of one of its functions.
-type Lane = (ClassName, Option<String>);
+/// Messages that wait for the same thing.
+type Lane = (ClassName, Receiver);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Receiver {
+    /// The messages wait for a slot of their class.
+    Any,
+    Function(String),
+    Object(String),
+}
+
+/// Keys that include those of all waiting messages of a lane.
+#[derive(Debug, Clone, Copy)]
+struct Backlog {
+    first: ReadyKey,
+    last: ReadyKey,
+}
 
 /// The messages of one partition that are being delivered.
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
     slots: ClassPool,
+    /// For the deliveries at [`Stage::Following`]. All partitions of the host share it.
+    followers: ClassPool,
     delivering: BTreeMap<ReadyKey, Stage>,
-    /// The number of deliveries at [`Stage::Queued`], for each function that has some.
+    /// The number of deliveries that [count](Stage::lane) for each function or object that has some.
     queued: BTreeMap<Lane, usize>,
-    /// With that many, a function gets no further slot.
+    /// With that many, a function or an object gets no further delivery.
     queued_max: usize,
     /// The messages that are still ready after their delivery. They get slots before the other
     /// messages of their class, so their number is limited like that of its deliveries.
     unsettled: BTreeMap<ReadyKey, ReadyEntry>,
-    /// For some lanes, a key that none of their waiting messages is before.
-    waiting: BTreeMap<Lane, ReadyKey>,
+    /// The lanes whose messages a search has passed over.
+    waiting: BTreeMap<Lane, Backlog>,
     /// The classes whose messages are not delivered.
     held_back: BTreeSet<ClassName>,
     /// The ready messages before this key are being delivered or `unsettled`, or their lanes are
@@ -51,11 +73,29 @@ pub(super) struct DeliveryWindow {
 enum Stage {
     Running {
         _slot: Reservation,
+        /// `None` for a function.
+        object: Option<Lane>,
+    },
+    /// Its object has had another delivery when it began.
+    Following {
+        _follower: Reservation,
+        object: Lane,
     },
     /// It waits for `tasks_max` or for a worker.
     Queued(Lane),
     /// It waits for a durable turn, or runs as a task or on a worker.
     Long,
+}
+
+impl Stage {
+    /// The lane for which the delivery counts in [`DeliveryWindow::queued`].
+    fn lane(&self) -> Option<&Lane> {
+        match self {
+            Self::Running { object, .. } => object.as_ref(),
+            Self::Following { object: lane, .. } | Self::Queued(lane) => Some(lane),
+            Self::Long => None,
+        }
+    }
 }
 
 /// How a delivery ended.
@@ -90,10 +130,11 @@ pub(super) struct Fill {
 }
 
 impl DeliveryWindow {
-    /// Creates a window for `size` deliveries. One class alone can use half of it.
-    pub(super) fn new(size: usize) -> Self {
+    /// Creates a window for `size` slots. One class alone can use half of them.
+    pub(super) fn new(size: usize, followers: ClassPool) -> Self {
         Self {
             slots: ClassPool::new(size),
+            followers,
             delivering: BTreeMap::new(),
             queued: BTreeMap::new(),
             queued_max: size / 2,
@@ -111,7 +152,21 @@ impl DeliveryWindow {
 
     fn has_capacity(&self, lane: &Lane) -> bool {
         let (class, _) = lane;
-        !self.held_back.contains(class) && self.slots.has_capacity(class) && !self.is_full(lane)
+        let pool = if self.is_busy_object(lane) {
+            &self.followers
+        } else {
+            &self.slots
+        };
+        !self.held_back.contains(class) && !self.is_full(lane) && pool.has_capacity(class)
+    }
+
+    fn is_busy_object(&self, lane: &Lane) -> bool {
+        matches!(lane, (_, Receiver::Object(_))) && self.queued.contains_key(lane)
+    }
+
+    /// Whether a delivery follows another one of its object, and so needs no slot of the host.
+    pub(super) fn is_following(&self, key: ReadyKey) -> bool {
+        matches!(self.delivering.get(&key), Some(Stage::Following { .. }))
     }
 
     fn is_full(&self, lane: &Lane) -> bool {
@@ -131,23 +186,41 @@ impl DeliveryWindow {
         ready
     }
 
-    /// Gives a message a slot, or returns the lane in which it must wait.
+    /// Gives a message a slot or lets it follow, or returns the lane in which it must wait.
     fn take_slot(&mut self, entry: &ReadyEntry) -> Result<(), Lane> {
         let lane = lane_of(entry);
         if self.is_full(&lane) {
             return Err(lane);
         }
+        let follows = self.is_busy_object(&lane);
+        let pool = if follows {
+            &self.followers
+        } else {
+            &self.slots
+        };
         if !self.held_back.contains(&entry.class)
-            && let Ok(slot) = self.slots.take(&entry.class)
+            && let Ok(unit) = pool.take(&entry.class)
         {
-            self.set_stage(entry.key, Some(Stage::Running { _slot: slot }));
+            let stage = if follows {
+                Stage::Following {
+                    _follower: unit,
+                    object: lane,
+                }
+            } else {
+                let object = entry.object.is_some().then_some(lane);
+                Stage::Running {
+                    _slot: unit,
+                    object,
+                }
+            };
+            self.set_stage(entry.key, Some(stage));
             return Ok(());
         }
-        // A function keeps its lane. A search for its class would read its whole backlog again.
-        if self.waiting.contains_key(&lane) {
+        // A receiver keeps its lane. A search for its class would read its whole backlog again.
+        if follows || self.waiting.contains_key(&lane) {
             return Err(lane);
         }
-        Err((entry.class.clone(), None))
+        Err((entry.class.clone(), Receiver::Any))
     }
 
     /// Begins a search. `clock_ms` is the partition's clock from before it: what becomes ready
@@ -167,7 +240,9 @@ impl DeliveryWindow {
             .waiting
             .iter()
             .filter(|(lane, _)| self.has_capacity(lane));
-        let from = waiting.map(|(_, key)| *key).fold(read_up_to, ReadyKey::min);
+        let from = waiting
+            .map(|(_, backlog)| backlog.first)
+            .fold(read_up_to, ReadyKey::min);
         Search {
             from,
             read_up_to,
@@ -188,7 +263,7 @@ impl DeliveryWindow {
             .last()
             .filter(|_| !is_last)
             .map_or(LAST_KEY, |last| last.key);
-        let mut passed: BTreeMap<Lane, ReadyKey> = BTreeMap::new();
+        let mut passed: BTreeMap<Lane, Backlog> = BTreeMap::new();
         for entry in page {
             if entry.key.at_ms > now_ms {
                 fill.next_ms = Some(entry.key.at_ms);
@@ -201,23 +276,23 @@ impl DeliveryWindow {
             match self.take_slot(&entry) {
                 Ok(()) => fill.ready.push(entry),
                 Err(lane) => {
-                    passed.entry(lane).or_insert(entry.key);
+                    let (first, last) = (entry.key, entry.key);
+                    passed.entry(lane).or_insert(Backlog { first, last }).last = last;
                 }
             }
         }
         // the page has shown what waits from its beginning to `end`
-        for first in self
-            .waiting
-            .values_mut()
-            .filter(|first| **first >= search.from)
-        {
-            *first = end.max(*first);
+        for backlog in self.waiting.values_mut() {
+            if backlog.first >= search.from {
+                backlog.first = end.max(backlog.first);
+            }
         }
-        for (lane, key) in passed {
-            self.wait_from(lane, key);
+        for (lane, backlog) in passed {
+            self.add_backlog(lane, backlog);
         }
         let read_up_to = search.read_up_to.max(end);
-        self.waiting.retain(|_, first| *first < read_up_to);
+        self.waiting
+            .retain(|_, it| it.first < read_up_to && it.first <= it.last);
         if is_last || fill.next_ms.is_some() {
             self.from = read_up_to.min(search.clock).max(self.from);
         } else {
@@ -226,9 +301,21 @@ impl DeliveryWindow {
         fill
     }
 
-    fn wait_from(&mut self, lane: Lane, key: ReadyKey) {
-        let first = self.waiting.entry(lane).or_insert(key);
-        *first = key.min(*first);
+    fn add_backlog(&mut self, lane: Lane, added: Backlog) {
+        let backlog = self.waiting.entry(lane).or_insert(added);
+        backlog.first = added.first.min(backlog.first);
+        backlog.last = added.last.max(backlog.last);
+    }
+
+    /// Bounds the lanes of objects without a delivery, which could be as many as the messages. The
+    /// messages of a further object wait in the lane of their class.
+    fn merge_if_too_many(&mut self, lane: Lane) {
+        if self.waiting.len() > 2 * self.queued_max
+            && matches!(lane, (_, Receiver::Object(_)))
+            && let Some(backlog) = self.waiting.remove(&lane)
+        {
+            self.add_backlog((lane.0, Receiver::Any), backlog);
+        }
     }
 
     /// Frees the slot of a delivery that waits for `tasks_max` or for a worker.
@@ -257,26 +344,32 @@ impl DeliveryWindow {
     }
 
     fn set_stage(&mut self, key: ReadyKey, stage: Option<Stage>) {
-        if let Some(Stage::Queued(lane)) = &stage {
+        if let Some(lane) = stage.as_ref().and_then(Stage::lane) {
             *self.queued.entry(lane.clone()).or_default() += 1;
         }
         let earlier = match stage {
             Some(stage) => self.delivering.insert(key, stage),
             None => self.delivering.remove(&key),
         };
-        if let Some(Stage::Queued(lane)) = earlier
-            && let Entry::Occupied(mut count) = self.queued.entry(lane)
+        if let Some(lane) = earlier.as_ref().and_then(Stage::lane)
+            && let Entry::Occupied(mut count) = self.queued.entry(lane.clone())
         {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
-                count.remove();
+                let (lane, _) = count.remove_entry();
+                self.merge_if_too_many(lane);
             }
         }
     }
 }
 
 fn lane_of(entry: &ReadyEntry) -> Lane {
-    (entry.class.clone(), entry.function.clone())
+    let receiver = match (&entry.function, &entry.object) {
+        (Some(function), _) => Receiver::Function(function.clone()),
+        (None, Some(object)) => Receiver::Object(object.clone()),
+        (None, None) => Receiver::Any,
+    };
+    (entry.class.clone(), receiver)
 }
 
 #[cfg(test)]

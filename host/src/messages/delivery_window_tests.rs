@@ -14,13 +14,22 @@ fn key(at_ms: u64, index: u64) -> ReadyKey {
     }
 }
 
-/// `receiver` is `CLASS` or `CLASS.FUNCTION`.
+fn window_of(size: usize) -> DeliveryWindow {
+    DeliveryWindow::new(size, ClassPool::new(size))
+}
+
+/// `receiver` is `CLASS.FUNCTION`, `CLASS/OBJECT`, or `CLASS` for an object with only this message.
 fn entry(receiver: &str, key: ReadyKey) -> ReadyEntry {
-    let mut names = receiver.split('.');
+    let (class, function, object) = match (receiver.split_once('.'), receiver.split_once('/')) {
+        (Some((class, function)), _) => (class, Some(function.to_owned()), None),
+        (_, Some((class, object))) => (class, None, Some(object.to_owned())),
+        _ => (receiver, None, Some(format!("{key:?}"))),
+    };
     ReadyEntry {
         key,
-        class: ClassName::parse(names.next().unwrap()).unwrap(),
-        function: names.next().map(str::to_owned),
+        class: ClassName::parse(class).unwrap(),
+        function,
+        object,
     }
 }
 
@@ -64,7 +73,7 @@ fn search(
 
 #[test]
 fn class_alone_gets_half_of_the_window() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let mut stored: Stored = (1..=3).map(|index| (key(1, index), "A")).collect();
     assert_eq!(
         search(&mut window, &stored, 9, 9, 8),
@@ -85,7 +94,7 @@ fn class_alone_gets_half_of_the_window() {
 
 #[test]
 fn backlog_of_a_class_does_not_delay_another_one() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let mut stored: Stored = (1..=1_000).map(|index| (key(1, index), "A")).collect();
     stored.insert(key(1, 1_001), "B");
     assert_eq!(
@@ -105,7 +114,7 @@ fn backlog_of_a_class_does_not_delay_another_one() {
 
 #[test]
 fn class_that_is_held_back_does_not_delay_others() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let stored = Stored::from([(key(1, 1), "Red1"), (key(1, 2), "Red2")]);
     window.hold_back(BTreeSet::from([ClassName::parse("Red1").unwrap()]));
     assert_eq!(search(&mut window, &stored, 9, 9, 8).0, [key(1, 2)]);
@@ -116,7 +125,7 @@ fn class_that_is_held_back_does_not_delay_others() {
 
 #[test]
 fn message_is_delivered_when_it_is_due() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let mut stored = Stored::from([(key(5, 1), "A"), (key(20, 2), "A")]);
     assert_eq!(
         search(&mut window, &stored, 6, 10, 8),
@@ -132,7 +141,7 @@ fn message_is_delivered_when_it_is_due() {
 
 #[test]
 fn messages_of_a_class_that_is_held_back_wait() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let mut stored = Stored::from([(key(1, 1), "A"), (key(1, 2), "B")]);
     window.hold_back(BTreeSet::from([ClassName::parse("A").unwrap()]));
     assert_eq!(
@@ -151,7 +160,7 @@ fn messages_of_a_class_that_is_held_back_wait() {
 
 #[test]
 fn end_of_a_delivery_does_not_read_the_backlog_of_another_class_again() {
-    let mut window = DeliveryWindow::new(8);
+    let mut window = window_of(8);
     let mut stored: Stored = (2..=1_000).map(|index| (key(1, index), "B")).collect();
     let stuck = key(1, 1);
     stored.insert(stuck, "A");
@@ -165,7 +174,7 @@ fn end_of_a_delivery_does_not_read_the_backlog_of_another_class_again() {
 
 #[test]
 fn unsettled_message_waits_while_its_class_is_held_back() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let stored = Stored::from([(key(1, 1), "Red1")]);
     assert_eq!(search(&mut window, &stored, 1, 9, 8).0, [key(1, 1)]);
     window.done(DeliveryEnd::Unsettled(entry("Red1", key(1, 1))));
@@ -192,7 +201,7 @@ fn queue_all(window: &mut DeliveryWindow, stored: &Stored) -> Vec<ReadyKey> {
 
 #[test]
 fn function_whose_calls_wait_delays_nothing_else_of_its_class() {
-    let mut window = DeliveryWindow::new(4);
+    let mut window = window_of(4);
     let mut stored: Stored = (1..=1_000).map(|index| (key(1, index), "A.f")).collect();
     assert_eq!(queue_all(&mut window, &stored), [key(1, 1), key(1, 2)]);
 
@@ -204,7 +213,7 @@ fn function_whose_calls_wait_delays_nothing_else_of_its_class() {
 #[test]
 fn start_of_a_task_queues_the_next_one_at_a_cost_that_the_backlog_does_not_change() {
     let read_for_each = [200, 4_000].map(|tasks| {
-        let mut window = DeliveryWindow::new(4);
+        let mut window = window_of(4);
         let mut stored: Stored = (1..=tasks).map(|index| (key(1, index), "A.f")).collect();
         let mut queued = Vec::new();
         READ.set(0);
@@ -226,6 +235,71 @@ fn start_of_a_task_queues_the_next_one_at_a_cost_that_the_backlog_does_not_chang
     );
 }
 
+fn settle(window: &mut DeliveryWindow, stored: &mut Stored, key: ReadyKey) {
+    stored.remove(&key);
+    window.done(DeliveryEnd::Settled(key));
+}
+
+#[test]
+fn busy_object_has_one_slot_and_a_bounded_number_of_followers() {
+    let mut window = window_of(8);
+    let mut stored: Stored = (1..=1_000).map(|index| (key(1, index), "A/hot")).collect();
+    let (ready, _) = search(&mut window, &stored, 9, 9, 8);
+    let follows: Vec<_> = ready.iter().map(|key| window.is_following(*key)).collect();
+    assert_eq!(follows, [false, true, true, true]);
+
+    stored.extend((1..=4).map(|index| (key(9, index), "A")));
+    let (ready, _) = search(&mut window, &stored, 9, 9, 8);
+    assert_eq!(ready, [key(9, 1), key(9, 2), key(9, 3)]);
+
+    settle(&mut window, &mut stored, key(1, 1));
+    let (ready, _) = search(&mut window, &stored, 9, 9, 8);
+    assert_eq!(ready, [key(1, 5), key(9, 4)]);
+}
+
+#[test]
+fn message_of_a_busy_object_has_a_cost_that_the_backlog_does_not_change() {
+    // Other partitions can have all followers.
+    for followers in [0, 8] {
+        let read_for_each = [200, 4_000].map(|messages| {
+            let mut window = DeliveryWindow::new(8, ClassPool::new(followers));
+            let mut stored: Stored = (1..=messages)
+                .map(|index| (key(1, index), "A/hot"))
+                .collect();
+            let mut delivering = Vec::new();
+            READ.set(0);
+            for index in 1..=messages {
+                delivering.extend(search(&mut window, &stored, 9, 9, 8).0);
+                assert_eq!(delivering.remove(0), key(1, index));
+                settle(&mut window, &mut stored, key(1, index));
+            }
+            assert!(window.queued.is_empty() && window.delivering.is_empty());
+            READ.get() as u64 / messages
+        });
+        assert!(
+            read_for_each[1] <= read_for_each[0] + 1,
+            "{read_for_each:?}"
+        );
+    }
+}
+
+#[test]
+fn many_objects_with_backlogs_need_few_lanes() {
+    let mut window = DeliveryWindow::new(4, ClassPool::new(0));
+    let objects: Vec<&str> = (0..100)
+        .map(|number| &*format!("A/{number}").leak())
+        .collect();
+    let mut stored: Stored = (0..300)
+        .map(|index| (key(1, index), objects[index as usize % 100]))
+        .collect();
+    let mut delivering = Vec::new();
+    while !stored.is_empty() {
+        delivering.extend(search(&mut window, &stored, 9, 9, 128).0);
+        assert!(window.waiting.len() <= 8, "{}", window.waiting.len());
+        settle(&mut window, &mut stored, delivering.remove(0));
+    }
+}
+
 proptest! {
     /// Messages become ready, are queued, fail, and are settled in any order: each one is delivered
     /// as soon as its lane has a slot.
@@ -234,7 +308,7 @@ proptest! {
         steps in proptest::collection::vec((0..9_u8, any::<usize>(), 0..5_u64), 0..200),
         page in 2..6_usize,
     ) {
-        let mut window = DeliveryWindow::new(6);
+        let mut window = window_of(6);
         let mut stored = Stored::new();
         let mut delivering = Vec::new();
         let mut clock = 1;
@@ -243,7 +317,7 @@ proptest! {
             match step {
                 0 | 1 => {
                     clock += ms;
-                    let class = ["A", "A.f", "A.f", "A.g", "C"][which % 5];
+                    let class = ["A", "A.f", "A.f", "A.g", "C", "A/x", "A/y", "C/x"][which % 8];
                     let new = (0..which % 7).map(|nth| ReadyKey { nth: nth as u32, ..key(clock, index) });
                     stored.extend(new.map(|key| (key, class)));
                 }
@@ -275,6 +349,7 @@ proptest! {
                     let waits = |(key, class): (&ReadyKey, &&str)| {
                         key.at_ms <= now
                             && !delivering.contains(key)
+                            && window.slots.has_capacity(&entry(class, *key).class)
                             && window.has_capacity(&lane_of(&entry(class, *key)))
                     };
                     prop_assert!(!stored.iter().any(waits));

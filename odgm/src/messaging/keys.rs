@@ -166,6 +166,12 @@ pub(super) fn receiver_class(mut queue: &[u8]) -> Option<ClassName> {
     ClassName::parse(&take_text(&mut queue)?).ok()
 }
 
+/// The object that the messages of a queue are for. `None` if they call functions.
+pub(super) fn receiver_object(mut queue: &[u8]) -> Option<String> {
+    take_text(&mut queue)?;
+    take_text(&mut queue).filter(|object| !object.is_empty())
+}
+
 /// A message in a delivery queue.
 pub(super) fn queued_message(queue: &[u8], number: u64) -> Vec<u8> {
     QUEUED_MESSAGE.raw(queue).number(number)

@@ -45,6 +45,8 @@ pub struct ReadyEntry {
     pub class: ClassName,
     /// The function or task that it calls; none if it is for an object.
     pub function: Option<String>,
+    /// The object that it is for; none if it calls a function or a task.
+    pub object: Option<String>,
 }
 
 /// A message with a name that is not due yet, or that waits because a turn has locked its object.
@@ -271,6 +273,7 @@ impl<'s> Messages<'s> {
                 key: keys::parse_at(key)?,
                 class,
                 function: ready.function,
+                object: keys::receiver_object(&ready.queue),
             })
         });
         entries.take(limit).collect()

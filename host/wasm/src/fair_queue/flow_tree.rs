@@ -72,6 +72,11 @@ impl<T> Node<T> {
             steps: VecDeque::new(),
         }
     }
+
+    /// Whether a step waits here, or in a child that can release it.
+    fn has_steps(&self) -> bool {
+        !self.steps.is_empty() || !self.ready.is_empty()
+    }
 }
 
 impl<T> FlowTree<T> {
@@ -88,8 +93,8 @@ impl<T> FlowTree<T> {
         }
     }
 
-    /// Opens the flow at the end of `path`. The caller must [close](Self::close) the flow, after its
-    /// last step has finished.
+    /// Opens the flow at the end of `path`. The caller must [close](Self::close) the flow, after
+    /// its last step has finished.
     pub(super) fn open(&mut self, path: &[Level]) -> NodeId {
         let mut parent = ROOT;
         for &level in path {
@@ -131,6 +136,13 @@ impl<T> FlowTree<T> {
 
     /// Adds a step behind the other steps of its flow.
     pub(super) fn push(&mut self, flow: NodeId, step: T) {
+        self.walk_up(flow, |tree, id| {
+            let clock = tree.nodes[tree.nodes[id.0].parent.0].clock;
+            let node = &mut tree.nodes[id.0];
+            if !node.has_steps() {
+                node.virtual_time = node.virtual_time.max(clock);
+            }
+        });
         self.nodes[flow.0].steps.push_back(step);
         self.walk_up(flow, Self::list_if_ready);
     }
@@ -186,14 +198,11 @@ impl<T> FlowTree<T> {
 
     fn list_if_ready(&mut self, id: NodeId) {
         let parent = self.nodes[id.0].parent;
-        let clock = self.nodes[parent.0].clock;
         let node = &mut self.nodes[id.0];
-        let has_steps = !node.steps.is_empty() || !node.ready.is_empty();
-        if node.is_listed || !has_steps || node.running >= node.level.running_max {
+        if node.is_listed || !node.has_steps() || node.running >= node.level.running_max {
             return;
         }
         node.is_listed = true;
-        node.virtual_time = node.virtual_time.max(clock);
         self.arrivals += 1;
         let entry = Reverse((node.virtual_time, self.arrivals, id));
         self.nodes[parent.0].ready.push(entry);

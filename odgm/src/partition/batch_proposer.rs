@@ -176,13 +176,11 @@ impl Proposer {
         }
         let mut builder = EntryBuilder::new(self.group.now_ms(), self.group.expiry_lag_ms());
         let mut callers = Vec::with_capacity(entry.len());
-        let mut permits = Vec::with_capacity(entry.len());
-        let mut intents = Vec::with_capacity(entry.len());
+        let mut guards = Vec::with_capacity(entry.len());
         for submission in entry {
             builder.add(submission.content);
             callers.push(submission.caller);
-            permits.push(submission.permit);
-            intents.extend(submission.intent);
+            guards.push((submission.intent, submission.permit));
         }
         let (commits, reply_indexes) = builder.finish();
         let callers = callers.into_iter().zip(reply_indexes).collect();
@@ -198,9 +196,11 @@ impl Proposer {
         tokio::spawn(answered.map(move |()| drop(permit)));
         let poison = self.group.poison().clone();
         let done = move |result: Result<_, _>| {
-            drop(intents); // before the callers' next reads
-            if result.is_ok() {
-                permits.into_iter().for_each(BytesPermit::applied);
+            for (intent, bytes) in guards {
+                drop(intent); // before the callers' next reads
+                if result.is_ok() {
+                    bytes.applied();
+                }
             }
             let _ = sender.send(result.map_err(|error| proposal_failed(error, &poison)));
         };

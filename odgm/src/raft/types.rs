@@ -125,6 +125,14 @@ impl SharedCommand {
         }
     }
 
+    /// Whether the stored form exists, and has at most this many bytes.
+    pub(super) fn fits_into(&self, bytes_max: usize) -> bool {
+        match &*self.0.lock() {
+            Forms::Appended(_, bytes) | Forms::Stored(bytes) => bytes.len() <= bytes_max,
+            Forms::Proposed(..) => false,
+        }
+    }
+
     /// The content. Afterwards an appended command keeps only its stored form, which is several
     /// times smaller. Decoded field values share the buffer of that form.
     ///

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use futures::{Stream, TryStreamExt as _, stream};
 use openraft::storage::RaftLogReader;
@@ -16,6 +16,10 @@ use crate::raft::types::{Command, DeferredEntries, RaftEntry, RaftVote, TypeConf
 
 /// The approximate size of the pieces in which entries are read. A single entry may be larger.
 const CHUNK_BYTES: usize = 1024 * 1024;
+
+/// A batch of one entry up to this size is not deferred. Openraft reads at most 1,024 such batches
+/// ahead.
+const SMALL_ENTRY_BYTES_MAX: usize = 4 * 1024;
 
 /// One group's log, as openraft reads it.
 pub(crate) struct LogReader(pub(super) Arc<GroupLog>);
@@ -174,10 +178,16 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let has_command = |entry: &RaftEntry| matches!(entry.payload, EntryPayload::Normal(_));
         let commands = ChunkedEntries::new(&self.0, range.clone())
             .filter(move |read| read.as_ref().map_or(true, has_command));
-        let commands = DeferredEntries::new(commands);
+        let commands = LazyLock::new(move || DeferredEntries::new(commands));
+        let is_single = range.end == range.start.saturating_add(1);
         stream::iter(ChunkedEntries::new(&self.0, range)).map_ok(move |mut entry| {
-            if let EntryPayload::Normal(command) = &mut entry.payload {
-                *command = Command::Deferred(commands.clone());
+            match &mut entry.payload {
+                EntryPayload::Normal(Command::Shared(shared))
+                    if is_single && shared.fits_into(SMALL_ENTRY_BYTES_MAX) => {}
+                EntryPayload::Normal(command) => {
+                    *command = Command::Deferred(DeferredEntries::clone(&commands));
+                }
+                _ => {}
             }
             entry
         })

@@ -39,8 +39,8 @@ const READ_PREFIXES: [&str; 7] = [
 ];
 /// The other variables that they read.
 const READ_NAMES: [&str; 4] = ["DOCKER_CONFIG", "HOME", "RUST_LOG", "TMPDIR"];
-/// The prefixes of the settings that protect a server. An empty variable stays, so that its value is
-/// checked: a deployment that has lost a value must not start without that protection.
+/// The prefixes of the settings that protect a server. An empty variable stays, so that its value
+/// is checked: a deployment that has lost a value must not start without that protection.
 const PROTECTING_PREFIXES: [&str; 5] = [
     "OPRC_AUTH",
     "OPRC_JWT_",

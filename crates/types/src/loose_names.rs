@@ -16,7 +16,8 @@ pub fn identity(name: &str) -> Vec<u8> {
 }
 
 /// `usage-totals` as `UsageTotals`, for the names of types in schemas and OpenAPI documents. Unlike
-/// the crate `heck`, it keeps the capitals within a word, because generated clients have these names.
+/// the crate `heck`, it keeps the capitals within a word, because generated clients have these
+/// names.
 pub fn pascal_case(name: &str) -> String {
     let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     let parts = words.filter_map(|word| word.split_at_checked(1));

@@ -66,7 +66,8 @@ impl CorsOrigins {
 fn parse_origin(text: &str) -> Result<HeaderValue, OriginError> {
     let form_error = || OriginError::Form(text.chars().take(80).collect());
     let url = Url::parse(text).map_err(|_| form_error())?;
-    // `Url::origin` has no text for the schemes of extensions and apps, such as `tauri://localhost`.
+    // `Url::origin` has no text for the schemes of extensions and apps, such as
+    // `tauri://localhost`.
     let host_and_port = &url[Position::BeforeHost..Position::AfterPort];
     if !url.has_host() || text != format!("{}://{host_and_port}", url.scheme()).to_lowercase() {
         return Err(form_error());

@@ -304,8 +304,8 @@ impl Runs {
     async fn attempt(&mut self, part: Part) -> Result<Invoked> {
         let queue = self.context.state.limits.live_runs(&self.call.class);
         let payers = self.payers();
-        // Only a sole subscriber also pays for the call. Otherwise the other calls of one subscriber
-        // could make the run fail for all.
+        // Only a sole subscriber also pays for the call. Otherwise the other calls of one
+        // subscriber could make the run fail for all.
         let payer = payers.first().filter(|_| payers.len() == 1);
         let LiveCall { object, method, .. } = &*self.call;
         let subject = object.as_ref().map_or(method.as_str(), ObjectId::as_str);

@@ -10,7 +10,8 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 pub(crate) struct UnboundCalls(TaskTracker);
 
 impl UnboundCalls {
-    /// Admits the call of a client. It counts as running until the token and its clones are dropped.
+    /// Admits the call of a client. It counts as running until the token and its clones are
+    /// dropped.
     ///
     /// # Errors
     /// `unavailable` if the host stops. The gateway then asks another host.
@@ -28,7 +29,8 @@ impl UnboundCalls {
         self.0.token()
     }
 
-    /// Admits no further call, and waits for the running ones. The limits of their classes end them.
+    /// Admits no further call, and waits for the running ones. The limits of their classes end
+    /// them.
     pub(crate) async fn finish(&self) {
         self.0.close();
         self.0.wait().await;

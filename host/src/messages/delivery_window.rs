@@ -10,8 +10,8 @@
 //!
 //! An object runs one turn at a time, so it gets only one slot. While a message of the object is
 //! being delivered, further ones *follow* it without a slot. They wait in the object's mailbox, so
-//! that their commits are pipelined. Followers are limited for each object and for the host, and the
-//! other messages of the object stay on the disk.
+//! that their commits are pipelined. Followers are limited for each object and for the host, and
+//! the other messages of the object stay on the disk.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,8 @@ pub(super) struct DeliveryWindow {
     /// For the deliveries at [`Stage::Following`]. All partitions of the host share it.
     followers: ClassPool,
     delivering: BTreeMap<ReadyKey, Stage>,
-    /// The number of deliveries that [count](Stage::lane) for each function or object that has some.
+    /// The number of deliveries that [count](Stage::lane) for each function or object that has
+    /// some.
     queued: BTreeMap<Lane, usize>,
     /// With that many, a function or an object gets no further delivery.
     queued_max: usize,

@@ -18,8 +18,8 @@ use crate::catalog_client::Catalog;
 use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
 
-/// The unit tests of this crate run whole clusters in real time, and cannot wait for a minute before
-/// each split. They report the work of calls themselves.
+/// The unit tests of this crate run whole clusters in real time, and cannot wait for a minute
+/// before each split. They report the work of calls themselves.
 const SPEEDUP: u32 = if cfg!(test) { 10 } else { 1 };
 
 /// Takes the samples of all load that this host reports.

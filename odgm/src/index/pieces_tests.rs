@@ -31,7 +31,8 @@ fn fill(state: &ReplicaState) -> QueryObjects {
     }
 }
 
-/// Drives `read`, and calls `between` after each piece. Returns the output, and the number of pieces.
+/// Drives `read`, and calls `between` after each piece. Returns the output, and the number of
+/// pieces.
 fn in_pieces<F: Future>(
     reader: &QueryReader,
     query: &QueryObjects,

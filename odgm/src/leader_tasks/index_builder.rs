@@ -145,7 +145,7 @@ async fn next_objects(
 ) -> Result<(BuildIndex, usize), OdgmError> {
     let reader = partition.reader();
     let step_bytes = partition.background_step_bytes(class);
-    // Objects that do not fit into the entry are listed in vain.
+    // The next step lists the objects again that do not fit into the entry.
     let objects_max = match step {
         Step::Build { last_objects } if last_objects > 0 => OBJECTS_PER_ENTRY.min(2 * last_objects),
         _ => OBJECTS_PER_ENTRY,

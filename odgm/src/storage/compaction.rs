@@ -133,8 +133,8 @@ impl Compactor {
         Ok(())
     }
 
-    /// Samples the garbage. If there is too much, merges the table files, and begins a collection of
-    /// the blob files. Blocks.
+    /// Samples the garbage. If there is too much, merges the table files, and begins a collection
+    /// of the blob files. Blocks.
     fn reclaim(&mut self, state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
         self.sampled_at = Instant::now();
         self.garbage.add(sample(state));

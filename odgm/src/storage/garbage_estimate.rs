@@ -40,7 +40,8 @@ const GARBAGE_BYTES_MIN: u64 = 4 * MIB_U64;
 const BUSY_GARBAGE_BYTES_MIN: u64 = 128 * MIB_U64;
 /// A deletion has ended when a sample adds at most this part to its bytes.
 const ENDED_DELETION_DIVISOR: u64 = 8;
-/// A host is idle after [`IDLE_SAMPLES`] samples in a row with at most this many written bytes each.
+/// A host is idle after [`IDLE_SAMPLES`] samples in a row with at most this many written bytes
+/// each.
 const IDLE_BYTES_MAX: u64 = 64 * 1024;
 const IDLE_SAMPLES: u32 = 6;
 

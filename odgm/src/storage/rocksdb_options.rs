@@ -173,8 +173,8 @@ impl SharedOptions {
     }
 }
 
-/// Limits the table files that one compaction rewrites to about half of the disk reserve. The inputs
-/// of a compaction are deleted only at its end, so a larger one could fill the disk.
+/// Limits the table files that one compaction rewrites to about half of the disk reserve. The
+/// inputs of a compaction are deleted only at its end, so a larger one could fill the disk.
 pub(super) fn fit_compactions(options: &mut Options, reserve_bytes: u64) {
     let bytes = COMPACTION_BYTES_MIN.max(reserve_bytes / 2);
     options.set_max_compaction_bytes(bytes);

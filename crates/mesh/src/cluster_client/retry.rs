@@ -139,8 +139,8 @@ impl RetryState {
     /// Records that a leader has held an attempt back after `duration`; call it before
     /// [`Self::record_failure`].
     ///
-    /// The time is not given back if an earlier attempt may have run, because the host keeps the outcome of
-    /// that attempt only for the original deadline.
+    /// The time is not given back if an earlier attempt may have run, because the host keeps the
+    /// outcome of that attempt only for the original deadline.
     pub(super) fn record_handover(&mut self, problem: &Problem, duration: Duration) {
         self.failures = 0;
         self.first_failure = None;

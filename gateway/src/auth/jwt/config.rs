@@ -5,8 +5,8 @@ use oprc_types::rate_limits::RateLimits;
 use super::key_source::KeySource;
 use super::public_url::PublicUrl;
 
-/// The two values of `iss` in Google's ID tokens. Google's guide to `OpenID` Connect tells servers to
-/// accept both, although its metadata names only the first.
+/// The two values of `iss` in Google's ID tokens. Google's guide to `OpenID` Connect tells servers
+/// to accept both, although its metadata names only the first.
 const GOOGLE_NAMES: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"];
 
 /// The issuer whose JWTs are accepted, and the claims that the gateway reads.

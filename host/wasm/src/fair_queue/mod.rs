@@ -153,7 +153,8 @@ impl FairQueue {
         seen.is_some_and(|seen| seen.elapsed() < CLIENT_TIME)
     }
 
-    /// Opens a flow, on the runtime of requests. It shares its time with the open flows that have the same arguments.
+    /// Opens a flow, on the runtime of requests. It shares its time with the open flows that have
+    /// the same arguments.
     pub fn flow(&self, class: &ClassName, work: Work<'_>) -> Flow {
         let level = |key| Level {
             key,

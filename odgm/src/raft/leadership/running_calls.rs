@@ -291,8 +291,8 @@ impl Handover {
         output.ok_or(handover)
     }
 
-    /// Waits for the transfer, so that an interrupted call is seldom interrupted again. Then returns
-    /// the error of the call, well before its `deadline`.
+    /// Waits for the transfer, so that an interrupted call is seldom interrupted again. Then
+    /// returns the error of the call, well before its `deadline`.
     pub async fn hold_back(self, deadline: Instant) -> Problem {
         let left = deadline.saturating_duration_since(Instant::now());
         let wait = self

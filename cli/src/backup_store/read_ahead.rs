@@ -1,9 +1,9 @@
 //! Reads many files at the same time, and yields them in order.
 //!
 //! A bucket needs a round trip for each file, and an archive has two files for each restore point.
-//! So many small files must be in flight at once, but only a few large files may be in memory. The
-//! size of a file is known only from the head of its response. The content of a large file is
-//! therefore received only when the consumer is close to that file.
+//! The reader therefore requests many files at once, but keeps only a few large files in memory.
+//! It learns the size of a file from the response headers, and receives the content of a large
+//! file only when the consumer is close to that file.
 
 use std::future::Future;
 use std::io;

@@ -110,7 +110,7 @@ impl Pool {
         self.take_counted(consumer, units, counted)
     }
 
-    /// Takes `units`, of which `counted` count in the share of `consumer`.
+    /// Takes `units` from the pool, and charges only `counted` units to the share of `consumer`.
     fn take_counted(
         &self,
         consumer: Option<Consumer<'_>>,

@@ -2,7 +2,7 @@
 //! where the intact records end nor can be run without changing the files.
 //!
 //! The WAL is a sequence of files `NUMBER.log`. A file consists of blocks of 32 KiB, and each write
-//! batch is stored as one or more fragments, none of which crosses the end of a block. A fragment
+//! batch is stored as one or more fragments. No fragment crosses the end of a block. A fragment
 //! is `checksum u32, length u16, kind u8, data`; see `db/log_format.h` of RocksDB.
 
 use std::fs;

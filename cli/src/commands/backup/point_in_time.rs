@@ -401,7 +401,7 @@ pub(super) async fn verify_archive(store: &BackupStore) -> Result<()> {
     }
 }
 
-/// Reads `files`, each of which belongs to the segment at the same position in `owners`. Passes an
+/// Reads `files`. Each file belongs to the segment at the same position in `owners`. Passes an
 /// intact file to `receive`. Prints the damage of any other file, and keeps the last in `damage`.
 ///
 /// # Errors

@@ -227,7 +227,7 @@ impl Flow {
         }
     }
 
-    /// Drives `work`, each poll of which is a step. Long work must yield about twice a millisecond.
+    /// Runs each poll of `work` as a step. Long work must yield about twice a millisecond.
     pub async fn run<F: Future>(&self, mut work: Pin<&mut F>) -> F::Output {
         let mut next_step = pin!(self.step());
         poll_fn(|cx| {

@@ -91,7 +91,7 @@ impl GroupLog {
     }
 }
 
-/// The entries of a range, of which one chunk at a time is in memory. An error is the last item.
+/// The entries of a range. Only one chunk is in memory at a time. An error is the last item.
 struct ChunkedEntries {
     log: Arc<GroupLog>,
     chunk: std::vec::IntoIter<RaftEntry>,

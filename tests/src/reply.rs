@@ -139,7 +139,7 @@ impl Reply {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// The `ETag`, in the form `"<incarnation>.<version>"`.
+    /// The `ETag`, in a form that [`tag`] accepts.
     ///
     /// # Panics
     /// If it is missing or has another form.
@@ -166,18 +166,21 @@ impl Reply {
     }
 }
 
-/// Incarnation and version of an `ETag`.
+/// Incarnation and version of an `ETag`. After a restore or a recovery, the tag ends with a third
+/// part: the cluster's id in hexadecimal.
 ///
 /// # Panics
 /// If it has another form.
 #[track_caller]
 pub fn tag(etag: &str) -> (u64, u64) {
-    let inner = etag
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
-    let pair = inner.and_then(|inner| inner.split_once('.'));
-    let parsed = pair.and_then(|(incarnation, version)| {
+    let parse = || {
+        let inner = etag.strip_prefix('"')?.strip_suffix('"')?;
+        let mut parts = inner.splitn(3, '.');
+        let (incarnation, version) = (parts.next()?, parts.next()?);
+        if let Some(cluster) = parts.next() {
+            u64::from_str_radix(cluster, 16).ok()?;
+        }
         Some((incarnation.parse().ok()?, version.parse().ok()?))
-    });
-    parsed.unwrap_or_else(|| panic!("an ETag is \"<incarnation>.<version>\": {etag}"))
+    };
+    parse().unwrap_or_else(|| panic!("an ETag is \"<incarnation>.<version>[.<cluster>]\": {etag}"))
 }

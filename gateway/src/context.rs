@@ -10,6 +10,7 @@ use axum::http::Extensions;
 use axum::http::request::Parts;
 use futures::{Stream, StreamExt as _};
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_pool::Reservation;
 use oprc_types::access::Action;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Code;
@@ -21,7 +22,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::auth::{Caller, Permission, Rights};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
-use crate::limits::Share;
 use crate::redaction::redact;
 use crate::state::GatewayState;
 
@@ -233,7 +233,7 @@ impl Context {
     ///
     /// # Errors
     /// `overloaded`.
-    pub(crate) async fn admit_call(&self, class: &ClassName) -> Result<Share> {
+    pub(crate) async fn admit_call(&self, class: &ClassName) -> Result<Reservation> {
         let rates =
             (self.state.catalog().class(class.as_str())).map(|it| it.settings.limits.rates());
         let name = rates.map_or("", |_| class.as_str());
@@ -251,14 +251,14 @@ impl Context {
         self.within_deadline(admitted).await
     }
 
-    /// Waits for the share of a user or visitor, behind its other requests.
+    /// Waits for the quota of a user or visitor, behind its other requests.
     ///
     /// # Errors
     /// `overloaded`.
     pub(crate) async fn within_deadline(
         &self,
-        share: impl Future<Output = Result<Share>>,
-    ) -> Result<Share> {
+        share: impl Future<Output = Result<Reservation>>,
+    ) -> Result<Reservation> {
         // boxed, so that the futures of other calls stay small
         Box::pin(timeout_at(self.deadline.at, share))
             .await

@@ -120,7 +120,11 @@ impl Metrics {
         let help = "Calls in progress.";
         sheet.gauge("oprc_gateway_requests_in_flight", help, calls.in_use())?;
         let help = "Limit of calls in progress.";
-        sheet.gauge("oprc_gateway_requests_in_flight_max", help, calls.units_max)?;
+        sheet.gauge(
+            "oprc_gateway_requests_in_flight_max",
+            help,
+            calls.units_max(),
+        )?;
         let help = "Memory that request bodies use, without the first 64 KiB of each.";
         sheet.gauge(
             "oprc_gateway_request_buffer_bytes",
@@ -131,12 +135,12 @@ impl Metrics {
         sheet.gauge(
             "oprc_gateway_request_buffer_max_bytes",
             help,
-            body_memory.units_max * KIB,
+            body_memory.units_max() * KIB,
         )?;
         let help = "Open event streams, gRPC listings and waits for asynchronous results.";
         sheet.gauge("oprc_gateway_open_streams", help, streams.in_use())?;
         let help = "Limit of open streams.";
-        sheet.gauge("oprc_gateway_open_streams_max", help, streams.units_max)?;
+        sheet.gauge("oprc_gateway_open_streams_max", help, streams.units_max())?;
         let pools = [
             ("calls", calls),
             ("bodies", body_memory),

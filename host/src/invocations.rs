@@ -13,9 +13,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use oprc_odgm::{AsyncInvocation, Message, Partition, PendingInvocation, StoredOutcome};
+use oprc_pool::{LimitReached, Pool, Reservation};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName};
-use oprc_wasm::limits::{ClassPool, LimitReached, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -63,7 +63,7 @@ impl InvocationKey {
 pub(crate) struct RunningInvocations {
     by_key: Mutex<HashMap<InvocationKey, Entry>>,
     /// One slot for each waiting request.
-    slots: ClassPool,
+    slots: Pool,
 }
 
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl Default for RunningInvocations {
     fn default() -> Self {
         Self {
             by_key: Mutex::default(),
-            slots: ClassPool::new(WAITING_MAX),
+            slots: Pool::new(WAITING_MAX),
         }
     }
 }

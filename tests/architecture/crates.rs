@@ -20,6 +20,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-primitives", &[]),
     ("oprc-test-runner", &[]),
     ("oprc-bench", &["oprc-types"]),
+    ("oprc-pool", &["oprc-types"]),
     ("oprc-telemetry", &["oprc-types"]),
     (
         "oprc-mesh",
@@ -36,6 +37,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "oprc-types",
             "oprc-tls",
             "oprc-telemetry",
+            "oprc-pool",
             "oprc-primitives",
         ],
     ),
@@ -44,6 +46,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "oprc-system",
             "oprc-types",
+            "oprc-pool",
             "oprc-wasm",
             "oprc-telemetry",
             "oprc-mesh",
@@ -54,6 +57,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "oprc-gateway",
         &[
             "oprc-types",
+            "oprc-pool",
             "oprc-text",
             "oprc-tls",
             "oprc-telemetry",

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use oprc_pool::Holder;
 use oprc_types::access::{Action, KEY_CALLER_PREFIX, ROOT_KEY, Scopes, Token};
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution};
@@ -42,14 +43,14 @@ pub(crate) struct Consumer<'a> {
     pub(crate) is_visitor: bool,
 }
 
-impl Consumer<'_> {
-    /// How errors name it.
-    pub(crate) fn kind(self) -> &'static str {
-        if self.is_visitor {
-            "this address"
-        } else {
-            "the subject of this JWT"
-        }
+impl<'a> Consumer<'a> {
+    /// The consumer that is this holder, if the holder is a user or a visitor.
+    pub(crate) fn of(holder: &'a Holder) -> Option<Self> {
+        let (Holder::User(name) | Holder::Visitor(name)) = holder else {
+            return None;
+        };
+        let is_visitor = matches!(holder, Holder::Visitor(_));
+        Some(Self { name, is_visitor })
     }
 
     /// The advice if it exceeds a limit.
@@ -60,6 +61,16 @@ impl Consumer<'_> {
         } else {
             "send fewer requests at once, or end some streams; an operator can raise jwt-rate, \
              jwt-concurrency and max-streams"
+        }
+    }
+}
+
+impl From<Consumer<'_>> for Holder {
+    fn from(Consumer { name, is_visitor }: Consumer<'_>) -> Self {
+        if is_visitor {
+            Self::Visitor(name.into())
+        } else {
+            Self::User(name.into())
         }
     }
 }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_pool::Reservation;
 use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use oprc_types::wire::{Event, EventPage, ReadEvents};
@@ -19,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::partition_reader::{RESPONSE_MS, read_events, retry_pause};
 use crate::auth::Caller;
-use crate::limits::{Pool, Share};
+use crate::limits::Resource;
 use crate::state::GatewayState;
 
 /// This much of a replay's events does not count in the memory for replays. The limit on streams
@@ -44,8 +45,8 @@ impl Page {
     fn keep(
         page: EventPage,
         is_wanted: impl Fn(&Event) -> bool,
-        reservation: &mut Reservation,
-        pool: &Pool,
+        reservation: &mut ReplayMemory,
+        pool: &Resource,
     ) -> Self {
         let mut events = page.items;
         events.retain(is_wanted);
@@ -83,42 +84,42 @@ impl Page {
 /// The memory of one replay. It only grows, so a replay that has waited for memory does not wait
 /// again for each page. It also covers the last event while the connection buffers that event.
 #[derive(Default)]
-struct Reservation {
+struct ReplayMemory {
     caller: Caller,
-    shares: Vec<Share>,
-    kib: usize,
+    /// In KiB. `None` while the replay needs no more than [`UNCOUNTED_BYTES`].
+    counted: Option<Reservation>,
 }
 
-impl Reservation {
+impl ReplayMemory {
     fn bytes(&self) -> usize {
-        UNCOUNTED_BYTES + self.kib * KIB
+        UNCOUNTED_BYTES + self.counted.as_ref().map_or(0, Reservation::units) * KIB
     }
 
-    /// Returns whether the reservation has `bytes` afterwards.
-    fn grow_to(&mut self, bytes: usize, pool: &Pool) -> bool {
+    /// Returns whether the replay has `bytes` afterwards.
+    fn grow_to(&mut self, bytes: usize, pool: &Resource) -> bool {
         let kib = bytes.saturating_sub(self.bytes()).div_ceil(KIB);
-        if kib > 0 {
-            let Ok(share) = pool.take_for(self.caller.consumer(), kib) else {
-                return false;
-            };
-            self.shares.push(share);
-            self.kib += kib;
+        match &mut self.counted {
+            _ if kib == 0 => true,
+            Some(counted) => counted.grow(kib).is_ok(),
+            None => {
+                self.counted = pool.take(self.caller.consumer(), kib).ok();
+                self.counted.is_some()
+            }
         }
-        true
     }
 }
 
 /// Reads the pages of one replay.
 pub(super) struct ReadAhead {
     /// The task of a read shares it.
-    reservation: Arc<Mutex<Reservation>>,
+    reservation: Arc<Mutex<ReplayMemory>>,
 }
 
 impl ReadAhead {
     pub(super) fn new(caller: &Caller) -> Self {
-        let reservation = Reservation {
+        let reservation = ReplayMemory {
             caller: caller.clone(),
-            ..Reservation::default()
+            ..ReplayMemory::default()
         };
         Self {
             reservation: Arc::new(reservation.into()),
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     /// Keeps a page of the events 1 to 10, each with a little more than `kib`.
-    fn keep(kib: usize, reservation: &mut Reservation, pool: &Pool) -> Page {
+    fn keep(kib: usize, reservation: &mut ReplayMemory, pool: &Resource) -> Page {
         let event = |seq| Event {
             seq,
             object: "o".repeat(kib * KIB),
@@ -185,8 +186,8 @@ mod tests {
 
     #[test]
     fn replay_without_memory_keeps_the_start_of_a_page() {
-        let pool = Pool::new(200, "KiB");
-        let (mut first, mut second) = <(Reservation, Reservation)>::default();
+        let pool = Resource::new(200, "KiB");
+        let (mut first, mut second) = <(ReplayMemory, ReplayMemory)>::default();
         let whole = (vec![1, 3, 4, 5, 6, 7, 8, 9, 10], 12);
         assert_eq!(numbers(keep(20, &mut first, &pool)), whole);
         assert_eq!(numbers(keep(20, &mut second, &pool)), (vec![1, 3, 4], 4));
@@ -198,8 +199,8 @@ mod tests {
 
     #[test]
     fn large_event_is_kept_only_with_memory() {
-        let pool = Pool::new(100, "KiB");
-        let mut reservation = Reservation::default();
+        let pool = Resource::new(100, "KiB");
+        let mut reservation = ReplayMemory::default();
         let page = keep(100, &mut reservation, &pool);
         assert!(reservation.grow_to(page.missing_bytes, &pool));
         assert_eq!(numbers(page), (vec![], 0));

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use http_body_util::BodyExt;
+use oprc_pool::Reservation;
 use oprc_types::error::{Code, Execution};
 use oprc_types::limits::KIB;
 use tokio::time::{Instant, timeout_at};
 
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::limits::Share;
 
 /// The first bytes of a body do not count in the memory for bodies. The limits on requests bound
 /// them.
@@ -33,7 +33,7 @@ pub(crate) async fn next_chunk(body: &mut Body, deadline: Instant) -> Result<Opt
 }
 
 /// Reads a whole body, within the deadline of the request and the gateway's timeout for bodies.
-/// Keep the permits for its memory as long as the bytes are in use.
+/// Keep the reservation of its memory as long as the bytes are in use.
 ///
 /// # Errors
 /// `payload-too-large` beyond `bytes_max` or the caller's own limit, at once if the request
@@ -42,7 +42,7 @@ pub(crate) async fn read_to_end(
     context: &Context,
     mut body: Body,
     bytes_max: usize,
-) -> Result<(Bytes, Vec<Share>)> {
+) -> Result<(Bytes, Option<Reservation>)> {
     let bytes_max = context.caller.body_bytes_max(bytes_max);
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_large(bytes_max));
@@ -52,7 +52,7 @@ pub(crate) async fn read_to_end(
     // Memory is reserved for received bytes, not for declared ones: a client that sends nothing
     // occupies nothing.
     let mut bytes = Vec::new();
-    let mut memory = Vec::new();
+    let mut memory = None;
     let mut reserved = UNCOUNTED_BYTES;
     while let Some(chunk) = next_chunk(&mut body, deadline).await? {
         let length = bytes.len() + chunk.len();
@@ -61,7 +61,10 @@ pub(crate) async fn read_to_end(
         }
         while length > reserved {
             let limits = &context.state.limits;
-            memory.push(limits.grow_body(&context.caller, reserved - UNCOUNTED_BYTES, reserved)?);
+            match &mut memory {
+                Some(memory) => limits.body_memory.grow(memory, reserved / KIB)?,
+                None => memory = Some(limits.admit_body(&context.caller, reserved)?),
+            }
             reserved *= 2;
             // The buffer would otherwise double from the size of a chunk, beyond the reservation.
             bytes.reserve_exact(reserved - bytes.len());

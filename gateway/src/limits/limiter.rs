@@ -8,13 +8,13 @@ use std::time::Duration;
 use governor::clock::{Clock as _, DefaultClock};
 use governor::state::keyed::HashMapStateStore;
 use governor::{DefaultDirectRateLimiter, NotUntil, Quota, RateLimiter};
-use oprc_types::access::SHARES;
+use oprc_pool::{Fraction, Holder, Reservation};
 use oprc_types::rate_limits::RateLimits;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::pool::{Permit, Pool, Share, parts_of};
+use super::resource::Resource;
 use crate::auth::Consumer;
 use crate::error::{ApiError, Result};
 
@@ -27,9 +27,6 @@ const CEILING_STEP_TIME: Duration = Duration::from_millis(100);
 /// A class may always have this many calls in progress, which keeps the batches of its commits
 /// full.
 pub(super) const CEILING_MIN: usize = 64;
-/// For how long a consumer gets fewer calls after that. It outlasts the pause of a retry.
-const SHED_SHARE_TIME: Duration = Duration::from_secs(5);
-const SHED_SHARE_MIN: usize = 2;
 /// The period for which the requests of a caller are counted.
 const COUNTED_TIME: Duration = Duration::from_mins(1);
 
@@ -51,15 +48,15 @@ struct RecentRequests {
 pub(super) struct ClassLimiter {
     pub(super) limits: RateLimits,
     name: String,
-    calls: Pool,
+    /// Its size is the limit `concurrency`, or the ceiling: the calls in progress that the hosts
+    /// can still serve.
+    calls: Resource,
     rates: Option<ClassRates>,
-    /// The calls in progress that the hosts can still serve, and since when that is known.
-    ceiling: Mutex<Option<(usize, Instant)>>,
-    /// The same for each consumer.
-    shed_share: Mutex<Option<(usize, Instant)>>,
+    /// When the ceiling was set. `None` while the class has none.
+    ceiling_since: Mutex<Option<Instant>>,
 }
 
-/// The rate of a class, in the parts of a [`Pool`].
+/// The rate of a class, with the quotas that a pool has.
 struct ClassRates {
     total: DefaultDirectRateLimiter,
     of_consumers: DefaultDirectRateLimiter,
@@ -102,7 +99,7 @@ impl CallerLimiter {
     }
 
     /// A call that finds no slot does not count against the rate.
-    pub(super) fn admit(&self) -> Result<Permit> {
+    pub(super) fn admit(&self) -> Result<OwnedSemaphorePermit> {
         self.recent.lock().advanced()[0] += 1;
         let (owner, kind) = self.owner;
         let RateLimits {
@@ -153,27 +150,20 @@ impl ClassLimiter {
         Self {
             limits,
             name: class.to_owned(),
-            calls: Pool::new(limits.concurrency as usize, name),
+            calls: Resource::new(limits.concurrency as usize, name),
             rates: ClassRates::new(limits),
-            ceiling: Mutex::default(),
-            shed_share: Mutex::default(),
+            ceiling_since: Mutex::default(),
         }
     }
 
-    /// Admits a call. A consumer waits for its share; a call that finds no slot does not count
+    /// Admits a call. A consumer waits for its quota; a call that finds no slot does not count
     /// against the rate.
-    pub(super) async fn admit(&self, consumer: Option<Consumer<'_>>) -> Result<Share> {
-        let share = match consumer {
-            // boxed, so that the futures of other calls stay small
-            Some(consumer) => Box::pin(self.calls.wait_for(consumer)).await?,
-            None => self.calls.take_for(None, 1)?,
-        };
-        self.check_ceiling(0)?;
-        if let Some(consumer) = consumer {
-            self.check_share_of_hosts(consumer)?;
-        }
+    pub(super) async fn admit(&self, consumer: Option<Consumer<'_>>) -> Result<Reservation> {
+        self.lift_old_ceiling();
+        let slot = self.calls.wait(consumer).await;
+        let slot = slot.map_err(|error| self.explain(error))?;
         let Some(rates) = &self.rates else {
-            return Ok(share);
+            return Ok(slot);
         };
         rates.check(consumer).map_err(|(refusal, who)| {
             let detail = format!(
@@ -182,70 +172,54 @@ impl ClassLimiter {
             );
             too_fast(detail, &refusal, rates.total.clock())
         })?;
-        Ok(share)
+        Ok(slot)
     }
 
-    /// Checks that a consumer has at most a tenth of the calls that the hosts could run when they
-    /// last shed one. That limit stays for as long as it refuses calls.
-    fn check_share_of_hosts(&self, consumer: Consumer<'_>) -> Result<()> {
-        let mut shed = self.shed_share.lock();
-        let Some((share, since)) = shed.as_mut().filter(|it| it.1.elapsed() < SHED_SHARE_TIME)
-        else {
-            return Ok(());
-        };
-        if self.calls.held_by(consumer) <= *share {
-            return Ok(());
-        }
-        *since = Instant::now();
-        let detail = format!(
-            "the hosts of class {} are busy, and {} has reached its quota of {share} calls",
-            self.name,
-            consumer.kind()
-        );
-        Err(ApiError::overloaded(detail))
+    /// Checks that the class can have a further call in progress.
+    pub(super) fn check(&self) -> Result<()> {
+        self.lift_old_ceiling();
+        let checked = self.calls.pool.check(Holder::Trusted);
+        checked.map_err(|reached| self.explain(self.calls.reject(&reached)))
     }
 
-    /// Checks that the class can have `further` calls in progress.
-    pub(super) fn check_ceiling(&self, further: usize) -> Result<()> {
-        let calls = self.calls.in_use() + further;
-        if calls <= CEILING_MIN {
-            return Ok(());
-        }
-        if calls > self.calls.units_max {
-            return self.calls.take(further).map(drop);
-        }
-        match *self.ceiling.lock() {
-            Some((ceiling, since)) if calls > ceiling && since.elapsed() < CEILING_TIME => {
-                let detail = format!(
-                    "class {} gets more calls than its hosts can run in time",
-                    self.name
-                );
-                Err(ApiError::overloaded(detail))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Notes that a host has shed a call. Rejecting the next ones here costs much less.
+    /// Notes that a host has shed a call. Rejecting the next calls here costs much less.
     pub(super) fn note_shed(&self) {
-        let mut ceiling = self.ceiling.lock();
-        if ceiling.is_none_or(|(_, since)| since.elapsed() >= CEILING_STEP_TIME) {
-            let calls = self.calls.in_use() * 3 / 4;
-            *ceiling = Some((calls, Instant::now()));
-            let share = (calls / SHARES as usize).max(SHED_SHARE_MIN);
-            *self.shed_share.lock() = Some((share, Instant::now()));
+        let mut since = self.ceiling_since.lock();
+        let ceiling = (self.calls.in_use() * 3 / 4).max(CEILING_MIN);
+        let is_due = since.is_none_or(|since| since.elapsed() >= CEILING_STEP_TIME);
+        if is_due && ceiling < self.limits.concurrency as usize {
+            self.calls.pool.resize(ceiling);
+            *since = Some(Instant::now());
         }
+    }
+
+    fn lift_old_ceiling(&self) {
+        let mut since = self.ceiling_since.lock();
+        if since.take_if(|it| it.elapsed() >= CEILING_TIME).is_some() {
+            self.calls.pool.resize(self.limits.concurrency as usize);
+        }
+    }
+
+    /// Replaces the error of `calls` if the ceiling has caused it.
+    fn explain(&self, error: ApiError) -> ApiError {
+        if self.ceiling_since.lock().is_none() {
+            return error;
+        }
+        let class = &self.name;
+        ApiError::overloaded(format!(
+            "class {class} gets more calls than its hosts can run in time"
+        ))
     }
 }
 
 impl ClassRates {
     fn new(RateLimits { rate, burst, .. }: RateLimits) -> Option<Self> {
-        let part = |index: usize| quota(parts_of(rate)[index], parts_of(burst)[index]);
+        let part = |part: Fraction| quota(part.of(rate), part.of(burst));
         Some(Self {
             total: RateLimiter::direct(quota(rate, burst)?),
-            of_each: RateLimiter::hashmap(part(0)?),
-            of_visitors: RateLimiter::direct(part(1)?),
-            of_consumers: RateLimiter::direct(part(2)?),
+            of_each: RateLimiter::hashmap(part(Fraction::USER)?),
+            of_visitors: RateLimiter::direct(part(Fraction::VISITORS)?),
+            of_consumers: RateLimiter::direct(part(Fraction::END_USERS)?),
             calls: AtomicU64::new(0),
         })
     }

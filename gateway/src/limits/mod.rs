@@ -1,27 +1,30 @@
-//! What a gateway admits. Every limit is a semaphore or a rate; beyond it, the request fails with
-//! `overloaded` (429). Users and visitors get only a share of each: see [`pool`].
+//! What a gateway admits. Every limit is a [pool](oprc_pool) or a rate; beyond it, the request fails
+//! with `overloaded` (429). Users and visitors get only a quota of each limit.
 //!
 //! The limits of the caller apply before the body is read, and those of the gateway after it, so
 //! that a slow client occupies only its own. Those of a class apply when a request is forwarded to
 //! the cluster, because a body or a message can name the class.
 
 mod limiter;
-mod pool;
+mod live_queue;
+mod resource;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use oprc_pool::Reservation;
 use oprc_types::access::KEY_CALLER_PREFIX;
 use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::limits::{KIB, MIB};
 use oprc_types::rate_limits::RateLimits;
 use quick_cache::sync::Cache;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use utoipa::ToSchema;
 
 use self::limiter::{CEILING_MIN, CallerLimiter, ClassLimiter};
-pub(crate) use self::pool::{Permit, Pool, Share};
+use self::live_queue::LiveQueue;
+pub(crate) use self::resource::Resource;
 use crate::auth::{Caller, Consumer};
 use crate::config::GatewayConfig;
 use crate::error::Result;
@@ -35,8 +38,6 @@ const LIMITERS_MAX: usize = 10_000;
 /// Replays have one concurrent read of each partition for this much of their memory. With 16
 /// partitions and pages of half a MiB, the pages in transit then need as much memory again.
 const REPLAY_BYTES_PER_READ: usize = 8 * MIB;
-/// Runs of the live methods of one class that begin together.
-const LIVE_RUNS_MAX: usize = 40;
 
 /// Which limit of the gateway a request counts in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,36 +56,36 @@ pub(crate) enum Load {
 
 /// The limits of a gateway, of its callers and of the classes.
 pub(crate) struct Limits {
-    pub(crate) connections: Pool,
-    pub(crate) calls: Pool,
-    pub(crate) streams: Pool,
-    pub(crate) admin_requests: Pool,
+    pub(crate) connections: Resource,
+    pub(crate) calls: Resource,
+    pub(crate) streams: Resource,
+    pub(crate) admin_requests: Resource,
     /// The memory of request bodies, in KiB.
-    pub(crate) body_memory: Pool,
+    pub(crate) body_memory: Resource,
     /// The memory of the results that subscribers keep as the bases of their patches, in KiB.
-    pub(crate) kept_results: Pool,
+    pub(crate) kept_results: Resource,
     /// The memory of the events that replays have read ahead, in KiB.
-    pub(crate) replay_memory: Pool,
+    pub(crate) replay_memory: Resource,
     replay_reads: Cache<PartitionId, Arc<Semaphore>>,
     /// The most that one class may use of `calls`.
     class_calls_max: u64,
     callers: Cache<String, Arc<CallerLimiter>>,
     classes: Cache<String, Arc<ClassLimiter>>,
-    live_runs: Cache<ClassName, Arc<Pool>>,
+    live_runs: Cache<ClassName, Arc<LiveQueue>>,
 }
 
 /// One of the concurrent calls of a caller; empty if the caller has no limits. A handler that
 /// streams gets it as an extension of its request, and can keep it beyond the head of its response.
 #[derive(Clone)]
 pub(crate) struct CallerSlot {
-    _permit: Option<Arc<Permit>>,
+    _permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 /// Counts an open stream.
-pub(crate) type StreamPermit = Share;
+pub(crate) type StreamPermit = Reservation;
 
 /// An admitted request.
-pub(crate) type RequestPermit = (CallerSlot, Option<Share>);
+pub(crate) type RequestPermit = (CallerSlot, Option<Reservation>);
 
 /// The caller that uses the most of one resource of a gateway.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -101,16 +102,19 @@ impl Limits {
     pub(crate) fn new(config: &GatewayConfig) -> Self {
         let calls_max = config.concurrency_max + config.concurrency_max / 16;
         Self {
-            connections: Pool::new(config.connections_max, "connections"),
-            calls: Pool::new(calls_max, "calls in progress"),
-            streams: Pool::new(config.open_streams_max, "open streams"),
-            admin_requests: Pool::new(ADMIN_REQUESTS_MAX, "administrative requests in progress"),
-            body_memory: Pool::new(
+            connections: Resource::new(config.connections_max, "connections"),
+            calls: Resource::new(calls_max, "calls in progress"),
+            streams: Resource::new(config.open_streams_max, "open streams"),
+            admin_requests: Resource::new(
+                ADMIN_REQUESTS_MAX,
+                "administrative requests in progress",
+            ),
+            body_memory: Resource::new(
                 config.request_buffer_bytes_max / KIB,
                 "KiB of request bodies",
             ),
-            kept_results: Pool::new(config.kept_result_bytes_max / KIB, "KiB of live results"),
-            replay_memory: Pool::new(config.replay_bytes_max / KIB, "KiB of replayed events"),
+            kept_results: Resource::new(config.kept_result_bytes_max / KIB, "KiB of live results"),
+            replay_memory: Resource::new(config.replay_bytes_max / KIB, "KiB of replayed events"),
             replay_reads: Cache::new(LIMITERS_MAX),
             class_calls_max: config.concurrency_max as u64,
             callers: Cache::new(LIMITERS_MAX),
@@ -151,10 +155,10 @@ impl Limits {
     ///
     /// # Errors
     /// `overloaded`.
-    pub(crate) fn admit_load(&self, caller: &Caller, load: Load) -> Result<Option<Share>> {
+    pub(crate) fn admit_load(&self, caller: &Caller, load: Load) -> Result<Option<Reservation>> {
         match load {
-            Load::Call => self.calls.take_for(caller.consumer(), 1).map(Some),
-            Load::Admin => self.admin_requests.take_for(caller.consumer(), 1).map(Some),
+            Load::Call => self.calls.take(caller.consumer(), 1).map(Some),
+            Load::Admin => self.admin_requests.take(caller.consumer(), 1).map(Some),
             Load::Stream | Load::Probe => Ok(None),
         }
     }
@@ -164,40 +168,31 @@ impl Limits {
     /// # Errors
     /// `overloaded`.
     pub(crate) fn admit_stream(&self, caller: &Caller) -> Result<StreamPermit> {
-        self.streams.take_for(caller.consumer(), 1)
+        self.streams.take(caller.consumer(), 1)
     }
 
-    /// Reserves memory for a request body. A token that may write or deploy has no share.
+    /// Reserves memory for a request body. A token that may write or deploy has no quota.
     ///
     /// # Errors
     /// `overloaded`.
-    pub(crate) fn admit_body(&self, caller: &Caller, bytes: usize) -> Result<Share> {
-        self.grow_body(caller, 0, bytes)
-    }
-
-    /// As [`Self::admit_body`], for `bytes` more of a body that has `reserved` bytes.
-    pub(crate) fn grow_body(
-        &self,
-        caller: &Caller,
-        reserved: usize,
-        bytes: usize,
-    ) -> Result<Share> {
+    pub(crate) fn admit_body(&self, caller: &Caller, bytes: usize) -> Result<Reservation> {
         let consumer = caller.consumer().filter(|_| caller.is_end_user(None));
-        self.body_memory
-            .grow_for(consumer, reserved / KIB, bytes / KIB)
+        let mut memory = self.body_memory.take(consumer, 0)?;
+        self.body_memory.grow(&mut memory, bytes / KIB)?;
+        Ok(memory)
     }
 
     /// The permits for the concurrent reads of replays from `partition`. Each partition has its own
     /// permits, so that a partition without a leader delays no other one.
     pub(crate) fn replay_reads(&self, partition: PartitionId) -> Arc<Semaphore> {
-        let reads = (self.replay_memory.units_max * KIB).div_ceil(REPLAY_BYTES_PER_READ);
+        let reads = (self.replay_memory.units_max() * KIB).div_ceil(REPLAY_BYTES_PER_READ);
         let create = || Ok::<_, Infallible>(Semaphore::new(reads).into());
         let Ok(permits) = self.replay_reads.get_or_insert_with(&partition, create);
         permits
     }
 
     /// Admits a call of `class`, which has the limits `rates`. A consumer that has used up its
-    /// share waits for its own calls.
+    /// quota waits for its own calls.
     ///
     /// # Errors
     /// `overloaded`.
@@ -206,7 +201,7 @@ impl Limits {
         class: &str,
         mut rates: RateLimits,
         consumer: Option<Consumer<'_>>,
-    ) -> Result<Share> {
+    ) -> Result<Reservation> {
         if !(1..self.class_calls_max).contains(&rates.concurrency) {
             rates.concurrency = self.class_calls_max;
         }
@@ -225,7 +220,7 @@ impl Limits {
             return Ok(());
         }
         let limiter = class().and_then(|class| self.classes.get(class));
-        let checked = limiter.map_or(Ok(()), |limiter| limiter.check_ceiling(1));
+        let checked = limiter.map_or(Ok(()), |limiter| limiter.check());
         checked.inspect_err(|_| self.calls.rejected.increment())
     }
 
@@ -236,10 +231,9 @@ impl Limits {
         }
     }
 
-    /// The queue in which the live methods of `class` wait to run. One commit can wake thousands,
-    /// which would otherwise take all slots from its other calls.
-    pub(crate) fn live_runs(&self, class: &ClassName) -> Arc<Pool> {
-        let create = || Ok::<_, Infallible>(Pool::new(LIVE_RUNS_MAX, "live runs").into());
+    /// The queue in which the live methods of `class` wait to run.
+    pub(crate) fn live_runs(&self, class: &ClassName) -> Arc<LiveQueue> {
+        let create = || Ok::<_, Infallible>(LiveQueue::new().into());
         let Ok(queue) = self.live_runs.get_or_insert_with(class, create);
         queue
     }
@@ -257,9 +251,12 @@ impl Limits {
             .map(|(name, limiter)| (limiter.recent_requests(), name))
             .max();
         let requests = requests.map(|(count, name)| document((&name, count), "recent requests"));
-        let held = [&self.streams, &self.body_memory].map(|pool| {
-            let (name, units) = pool.largest_consumer()?;
-            Some(document((&name, units), &pool.name))
+        let held = [&self.streams, &self.body_memory].map(|resource| {
+            let (holder, units) = resource.pool.largest_holder()?;
+            Some(document(
+                (Consumer::of(&holder)?.name, units as u64),
+                &resource.name,
+            ))
         });
         let all = [requests].into_iter().chain(held).flatten();
         all.filter(|it| it.amount > 0).collect()
@@ -268,7 +265,7 @@ impl Limits {
     fn limiter_of(&self, caller: &Caller) -> Option<Arc<CallerLimiter>> {
         let rates = caller.rate_limits();
         let (name, owner) = match caller.consumer() {
-            Some(consumer) if consumer.is_visitor => (consumer.name, (consumer.kind(), "address")),
+            Some(consumer) if consumer.is_visitor => (consumer.name, ("this address", "address")),
             _ if caller.name().starts_with(KEY_CALLER_PREFIX) => {
                 (caller.name(), ("this API key", "key"))
             }
@@ -309,7 +306,12 @@ mod tests {
         })
     }
 
-    fn call(limits: &Limits, class: &str, rates: RateLimits, user: Option<&str>) -> Result<Share> {
+    fn call(
+        limits: &Limits,
+        class: &str,
+        rates: RateLimits,
+        user: Option<&str>,
+    ) -> Result<Reservation> {
         let consumer = user.map(|name| Consumer {
             name,
             is_visitor: false,
@@ -321,7 +323,7 @@ mod tests {
     }
 
     /// A call of a key, with the permits of the gateway and of its class.
-    fn request(limits: &Limits, class: &str) -> Result<(RequestPermit, Share)> {
+    fn request(limits: &Limits, class: &str) -> Result<(RequestPermit, Reservation)> {
         limits.check_class(|| Some(class))?;
         let request = limits.admit_request(&Caller::default(), Load::Call)?;
         Ok((request, call(limits, class, RateLimits::default(), None)?))
@@ -363,18 +365,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn user_gets_a_tenth_of_what_a_shedding_host_runs() {
         let limits = limits(1_024);
-        let call = |user| call(&limits, "Busy", RateLimits::default(), user);
-        let mut hers: Vec<_> = (0..60).map(|_| call(Some("jwt:eve")).unwrap()).collect();
+        let admit = |name| {
+            let is_visitor = false;
+            let consumer = Some(Consumer { name, is_visitor });
+            let admitted = limits.admit_call("Busy", RateLimits::default(), consumer);
+            admitted.now_or_never().map(Result::unwrap)
+        };
+        let mut hers: Vec<_> = std::iter::from_fn(|| admit("jwt:eve")).collect();
+        assert_eq!(hers.len(), 103);
         limits.note_shed(&"Busy".parse().unwrap());
 
-        hers.truncate(4);
-        for _ in 0..20 {
-            tokio::time::advance(std::time::Duration::from_secs(1)).await;
-            assert!(call(Some("jwt:eve")).is_err());
-            assert!(call(Some("jwt:bob")).is_ok() && call(None).is_ok());
-        }
-        tokio::time::advance(std::time::Duration::from_secs(5)).await;
-        assert!(call(Some("jwt:eve")).is_ok());
+        hers.truncate(8);
+        assert!(admit("jwt:eve").is_none() && admit("jwt:bob").is_some());
+        tokio::time::advance(std::time::Duration::from_secs(1)).await;
+        assert!(admit("jwt:eve").is_some());
     }
 
     fn rates(burst: u64) -> RateLimits {

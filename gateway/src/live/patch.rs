@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use indexmap::IndexMap;
+use oprc_pool::Reservation;
 use oprc_types::id::Digest;
 use oprc_types::limits::KIB;
 use oprc_types::wire::Invoked;
@@ -16,7 +17,6 @@ use serde_json::value::RawValue;
 use similar::{Algorithm, capture_diff_slices_deadline};
 use tokio::sync::OnceCell;
 
-use crate::limits::Share;
 use crate::operations::async_calls::ResultDocument;
 
 /// Deeper values are replaced whole, because each level reads its text again.
@@ -38,7 +38,7 @@ pub(crate) struct LiveResult {
     pub(crate) version: Option<u64>,
     pub(crate) class_version: Option<u64>,
     /// Counts its memory while subscribers keep it as their base. `None` if there was none.
-    pub(crate) kept: OnceLock<Option<Share>>,
+    pub(crate) kept: OnceLock<Option<Reservation>>,
     /// By the tags of their bases.
     patches: Mutex<Vec<(String, Patch)>>,
 }

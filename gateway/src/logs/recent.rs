@@ -78,7 +78,7 @@ pub(crate) async fn read(
         return follow(context, class, read);
     }
     // the layers count no request of this route, because it can be a stream
-    let _permit = context.state.limits.admin_requests.take(1)?;
+    let _permit = context.state.limits.admin_requests.take(None, 1)?;
     context.state.require_live_hosts()?;
     let mut pages = Vec::new();
     let mut missing = Vec::new();

@@ -142,7 +142,7 @@ impl ServerHandler for ClassServer {
             .state
             .limits
             .admin_requests
-            .take(1)
+            .take(None, 1)
             .map_err(protocol_error)?;
         let class = self.class.clone();
         let mcp = self.mcp.clone();

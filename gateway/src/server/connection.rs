@@ -17,6 +17,7 @@ use axum::response::Response;
 use axum_server::accept::Accept;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
+use oprc_pool::Reservation;
 use oprc_types::id::ClassName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -27,7 +28,6 @@ use super::http2_idle::Activity;
 use super::sites;
 use crate::context::Addresses;
 use crate::layers::Layers;
-use crate::limits::Permit;
 
 /// Closes a connection beyond the limit, and adds the [`Addresses`] to the requests of any other.
 #[derive(Clone)]
@@ -93,7 +93,7 @@ impl Service<Request<Incoming>> for Requests {
 
 impl Acceptor {
     fn open(&self, stream: TcpStream) -> io::Result<(Connection, Addresses)> {
-        let permit = self.layers.state.limits.connections.take(1);
+        let permit = self.layers.state.limits.connections.take(None, 1);
         let permit = permit.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         stream.set_nodelay(true)?;
         // a socket for IPv6 shows IPv4 addresses in another form
@@ -127,7 +127,7 @@ pub(super) struct Connection {
     stall: Option<Pin<Box<Sleep>>>,
     activity: Arc<Activity>,
     idle_check: Pin<Box<Sleep>>,
-    _permit: Permit,
+    _permit: Reservation,
 }
 
 impl AsyncRead for Connection {

@@ -202,7 +202,7 @@ impl LiveStream {
         let take = || {
             let memory = &context.state.limits.kept_results;
             let kib = result.json.len() / KIB;
-            memory.take_for(context.caller.consumer(), kib).ok()
+            memory.take(context.caller.consumer(), kib).ok()
         };
         (self.wants_patches && result.kept.get_or_init(take).is_some()).then(|| result.clone())
     }

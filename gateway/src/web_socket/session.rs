@@ -54,7 +54,7 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(client: Arc<Client>, hubs: Arc<Hubs>, shared_runs: Arc<SharedRuns>) -> Self {
         Self {
-            streams: Streams::new(client.context.state.limits.streams.units_max),
+            streams: Streams::new(client.context.state.limits.streams.units_max()),
             client,
             hubs,
             shared_runs,

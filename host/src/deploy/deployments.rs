@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use oprc_pool::Pool;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassId, ClassName, Digest};
@@ -22,7 +23,6 @@ use oprc_types::wire::{
     Deploy, DeployedClasses, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
     TrialProgress,
 };
-use oprc_wasm::limits::ClassPool;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -44,7 +44,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 #[derive(Clone)]
 pub(crate) struct Deployments {
     table: Arc<Mutex<Table>>,
-    slots: ClassPool,
+    slots: Pool,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -141,7 +141,7 @@ impl Deployments {
         };
         Self {
             table: Arc::new(Mutex::new(table)),
-            slots: ClassPool::new(RUNNING_MAX),
+            slots: Pool::new(RUNNING_MAX),
             tasks,
             stop,
         }

@@ -10,6 +10,7 @@ use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_mesh::listings::{ItemPage, PartialAnswer, Session, merge_pages};
 use oprc_odgm::{Odgm, Partition};
+use oprc_pool::Pool;
 use oprc_telemetry::trace::in_current_span;
 use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassAccess, ClassUse, NodeState};
 use oprc_types::error::{Code, Execution, Problem};
@@ -18,7 +19,6 @@ use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
     Answer, Consistency, FieldRead, ListObjects, ObjectPage, Op, Operation, ReadField,
 };
-use oprc_wasm::limits::ClassPool;
 use oprc_wasm::{PageRange, Runtime};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -49,7 +49,7 @@ pub(crate) struct ObjectClient {
     pub(crate) running_writes: Arc<RunningWrites>,
     pub(crate) runtime: Runtime,
     /// One slot for each query that scans on this host.
-    pub(crate) scans: ClassPool,
+    pub(crate) scans: Pool,
     pub(crate) receivers: ReceiverChecks,
 }
 
@@ -61,7 +61,7 @@ impl ObjectClient {
         runtime: Runtime,
     ) -> Self {
         Self {
-            scans: ClassPool::new(SCANS_MAX),
+            scans: Pool::new(SCANS_MAX),
             receivers: ReceiverChecks::default(),
             running_writes: Arc::default(),
             odgm,

@@ -21,12 +21,12 @@ use oprc_odgm::{
     CommitReply, MessageKind, Odgm, OdgmError, Partition, READY_HORIZON, ReadyEntry, ReadyKey,
     ReadyMessage, SettleAction, SettleMessage, Sleeper,
 };
+use oprc_pool::{KeyedSemaphores, Pool, Reservation};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName};
 use oprc_wasm::fair_queue::Work;
-use oprc_wasm::limits::{ClassPool, KeyedSemaphores, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::yield_now;
@@ -73,8 +73,8 @@ pub(crate) async fn run(
     invocations: Arc<RunningInvocations>,
     stop: CancellationToken,
 ) {
-    let slots = ClassPool::new(HOST_RUNNING_MAX);
-    let followers = ClassPool::new(HOST_FOLLOWERS_MAX);
+    let slots = Pool::new(HOST_RUNNING_MAX);
+    let followers = Pool::new(HOST_FOLLOWERS_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::new(Isolation::new());
@@ -89,7 +89,7 @@ pub(crate) async fn run(
             term,
             slots: slots.clone(),
             followers: followers.clone(),
-            blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
+            blocked: Pool::new(PARTITION_BLOCKED_MAX),
             starts,
             views: views.clone(),
             isolation: isolation.clone(),
@@ -109,10 +109,10 @@ struct DeliveryLoop {
     invocations: Arc<RunningInvocations>,
     partition: Arc<Partition>,
     term: u64,
-    slots: ClassPool,
-    followers: ClassPool,
+    slots: Pool,
+    followers: Pool,
     /// For the messages that wait for an unfinished turn.
-    blocked: ClassPool,
+    blocked: Pool,
     /// Tells the loop that a queued delivery no longer waits. Each does so at most once.
     starts: mpsc::UnboundedSender<ReadyKey>,
     /// Says which classes are read-only.

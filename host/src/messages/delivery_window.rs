@@ -17,8 +17,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_odgm::{ReadyEntry, ReadyKey};
+use oprc_pool::{Pool, Reservation};
 use oprc_types::id::ClassName;
-use oprc_wasm::limits::{ClassPool, Reservation};
 
 /// The greatest key.
 const LAST_KEY: ReadyKey = ReadyKey {
@@ -48,9 +48,9 @@ struct Backlog {
 /// The messages of one partition that are being delivered.
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
-    slots: ClassPool,
+    slots: Pool,
     /// For the deliveries at [`Stage::Following`]. All partitions of the host share it.
-    followers: ClassPool,
+    followers: Pool,
     delivering: BTreeMap<ReadyKey, Stage>,
     /// The number of deliveries that [count](Stage::lane) for each function or object that has
     /// some.
@@ -132,9 +132,9 @@ pub(super) struct Fill {
 
 impl DeliveryWindow {
     /// Creates a window for `size` slots. One class alone can use half of them.
-    pub(super) fn new(size: usize, followers: ClassPool) -> Self {
+    pub(super) fn new(size: usize, followers: Pool) -> Self {
         Self {
-            slots: ClassPool::new(size),
+            slots: Pool::new(size),
             followers,
             delivering: BTreeMap::new(),
             queued: BTreeMap::new(),
@@ -158,7 +158,7 @@ impl DeliveryWindow {
         } else {
             &self.slots
         };
-        !self.held_back.contains(class) && !self.is_full(lane) && pool.has_capacity(class)
+        !self.held_back.contains(class) && !self.is_full(lane) && pool.check(class).is_ok()
     }
 
     fn is_busy_object(&self, lane: &Lane) -> bool {

@@ -15,7 +15,7 @@ fn key(at_ms: u64, index: u64) -> ReadyKey {
 }
 
 fn window_of(size: usize) -> DeliveryWindow {
-    DeliveryWindow::new(size, ClassPool::new(size))
+    DeliveryWindow::new(size, Pool::new(size))
 }
 
 /// `receiver` is `CLASS.FUNCTION`, `CLASS/OBJECT`, or `CLASS` for an object with only this message.
@@ -262,7 +262,7 @@ fn message_of_a_busy_object_has_a_cost_that_the_backlog_does_not_change() {
     // Other partitions can have all followers.
     for followers in [0, 8] {
         let read_for_each = [200, 4_000].map(|messages| {
-            let mut window = DeliveryWindow::new(8, ClassPool::new(followers));
+            let mut window = DeliveryWindow::new(8, Pool::new(followers));
             let mut stored: Stored = (1..=messages)
                 .map(|index| (key(1, index), "A/hot"))
                 .collect();
@@ -285,7 +285,7 @@ fn message_of_a_busy_object_has_a_cost_that_the_backlog_does_not_change() {
 
 #[test]
 fn many_objects_with_backlogs_need_few_lanes() {
-    let mut window = DeliveryWindow::new(4, ClassPool::new(0));
+    let mut window = DeliveryWindow::new(4, Pool::new(0));
     let objects: Vec<&str> = (0..100)
         .map(|number| &*format!("A/{number}").leak())
         .collect();
@@ -349,7 +349,7 @@ proptest! {
                     let waits = |(key, class): (&ReadyKey, &&str)| {
                         key.at_ms <= now
                             && !delivering.contains(key)
-                            && window.slots.has_capacity(&entry(class, *key).class)
+                            && window.slots.check(&entry(class, *key).class).is_ok()
                             && window.has_capacity(&lane_of(&entry(class, *key)))
                     };
                     prop_assert!(!stored.iter().any(waits));

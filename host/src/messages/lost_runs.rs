@@ -15,9 +15,9 @@
 //! a class with a single attempt must not lose messages in an ordinary crash.
 
 use oprc_odgm::{ReadyKey, ReadyMessage, SettleAction, SettleMessage};
+use oprc_pool::ClassSemaphores;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
-use oprc_wasm::limits::ClassSemaphores;
 use tokio::sync::Mutex;
 
 use crate::turn::retry_policy::settle;

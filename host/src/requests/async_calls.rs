@@ -8,8 +8,8 @@ use oprc_odgm::{
     AsyncInvocation, CommitOutcome, EnqueueResult, JobAddress, JobRecord, Message, MessageKind,
     Partition, PendingInvocation, StepFailure, StoredOutcome, StoredResult,
 };
+use oprc_pool::Fraction;
 use oprc_telemetry::trace::Span;
-use oprc_types::access::SHARES;
 use oprc_types::catalog::{CATALOG_PARTITION, CallTarget, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
@@ -133,16 +133,21 @@ pub(crate) async fn submit(
 }
 
 /// How far an end user may fill the queue of an object, if it has records of this number and size.
-/// Keys keep a quarter. A user that may have a tenth of the queue already leaves more to the
-/// others.
+/// A user whose records could already be its whole quota of the queue leaves more to other users.
 fn queue_for_user((count, bytes): (u64, u64)) -> (u64, u64) {
-    let is_light =
-        count * SHARES < PENDING_ASYNC_CALLS_MAX && bytes * SHARES < PENDING_ASYNC_BYTES_MAX;
-    let quarters = if is_light { 3 } else { 1 };
-    (
-        PENDING_ASYNC_CALLS_MAX / 4 * quarters,
-        PENDING_ASYNC_BYTES_MAX / 4 * quarters,
-    )
+    let part = |part: Fraction| {
+        (
+            part.of(PENDING_ASYNC_CALLS_MAX),
+            part.of(PENDING_ASYNC_BYTES_MAX),
+        )
+    };
+    let (count_quota, bytes_quota) = part(Fraction::USER);
+    let is_light = count < count_quota && bytes < bytes_quota;
+    part(if is_light {
+        Fraction::END_USERS
+    } else {
+        Fraction(1, 4)
+    })
 }
 
 /// Asks `authorize` before an invocation is stored, so that a refused caller fills no queue. The
@@ -161,7 +166,7 @@ async fn authorize(
     };
     let client = class
         .component
-        .register_client(&class.name, method, deadline)?;
+        .register_client(&class.name, method, deadline);
     let call = MethodCall {
         method,
         invoke: &question,

@@ -132,7 +132,7 @@ async fn run_handler(
 
         let client = class
             .component
-            .register_client(&name, &context.method, deadline)?;
+            .register_client(&name, &context.method, deadline);
         context.client = Some(client.call().clone());
         client.call().yield_to_other_calls().await;
 

@@ -144,9 +144,7 @@ async fn run(
     // A wait for a worker says nothing about the load of this host, so it must shed no other calls.
     let is_local = !class.class.settings.is_external(method.as_str());
     let register = || class.component.register_client(name, method, call.deadline);
-    let guard = (is_local && invoke.chain.is_empty())
-        .then(register)
-        .transpose()?;
+    let guard = (is_local && invoke.chain.is_empty()).then(register);
     let client = guard.as_ref().map(ClientGuard::call);
     let result = dispatch(turns, name, class, object, MethodCall { client, ..call }).await;
     if let Some(guard) = guard {

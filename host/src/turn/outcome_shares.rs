@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_odgm::CommitOutcome;
-use oprc_types::access::{ADDRESS_HEADER, SHARES, visitor_name};
+use oprc_pool::Fraction;
+use oprc_types::access::{ADDRESS_HEADER, visitor_name};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassId;
@@ -98,7 +99,8 @@ impl OutcomeShares {
         for (name, (class, stored)) in &*account.lock() {
             let (count, bytes) = stored.sum(now_ms());
             let is_within = |quota: ClassStorage| {
-                count * SHARES < quota.outcomes.limit && bytes * SHARES < quota.bytes.limit
+                count < Fraction::USER.of(quota.outcomes.limit)
+                    && bytes < Fraction::USER.of(quota.bytes.limit)
             };
             if !storage(name, *class).is_none_or(is_within) {
                 return Err(share_is_used(count, bytes));

@@ -10,10 +10,10 @@ use futures::future::BoxFuture;
 use oprc_mesh::{
     ClientQuery, ClientReply, ExternalFunction, Mesh, MeshError, QueryHandler, QueryServer,
 };
+use oprc_pool::Pool;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_wasm::CallContext;
-use oprc_wasm::limits::ClassPool;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -52,7 +52,7 @@ struct Shared {
     state: Mutex<State>,
     /// The leases of background work. An entry is `None` once its run has begun.
     reserved: Mutex<HashMap<WorkKey, Option<Lease>>>,
-    waiting_calls: ClassPool,
+    waiting_calls: Pool,
     queued: Notify,
 }
 
@@ -116,7 +116,7 @@ impl Dispatcher {
             host,
             state: Mutex::default(),
             reserved: Mutex::default(),
-            waiting_calls: ClassPool::new(WAITING_CALLS_MAX),
+            waiting_calls: Pool::new(WAITING_CALLS_MAX),
             queued: Notify::new(),
         }))
     }

@@ -22,6 +22,6 @@ pub use scope::{Action, SCOPES_MAX, Scope, ScopeError, Scopes};
 pub use team::Team;
 pub use token::{InvalidAuthorization, Token, TokenHash, bearer_token};
 pub use user::{
-    ADDRESS_HEADER, CONNECT_METHOD, SHARES, admits_no_users, issuer_number, jwt_caller, user_id,
+    ADDRESS_HEADER, CONNECT_METHOD, admits_no_users, issuer_number, jwt_caller, user_id,
     visitor_name,
 };

@@ -14,8 +14,6 @@ use crate::error::{Code, Problem};
 pub const CONNECT_METHOD: &str = "oprc.connect";
 /// The header in which guests get the address of a client, as the gateway has determined it.
 pub const ADDRESS_HEADER: &str = "x-forwarded-for";
-/// One end user, or one address without a token, gets one of this many parts of a shared limit.
-pub const SHARES: u64 = 10;
 /// Maximum length of a subject (`OpenID` Connect Core, section 2).
 const SUBJECT_BYTES_MAX: usize = 255;
 /// Characters that are encoded in caller names, because they could forge an entry in a list or a

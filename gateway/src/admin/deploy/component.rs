@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_pool::Reservation;
 use oprc_types::error::Code;
 use oprc_types::id::NodeId;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES, KIB};
@@ -20,14 +21,14 @@ use uuid::Uuid;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{timed_out, too_large};
-use crate::limits::{Permit, Pool};
+use crate::limits::Resource;
 
 /// A component that has arrived completely.
 pub(super) struct Component {
     /// SHA-256 of the content.
     pub(super) digest: Bytes,
     content: Bytes,
-    _memory: Permit,
+    _memory: Reservation,
 }
 
 impl Component {
@@ -38,13 +39,13 @@ impl Component {
     /// without free memory; `deadline` if no piece arrives for `pause_max`.
     pub(super) async fn receive(
         pieces: impl Stream<Item = Result<Bytes>>,
-        memory: &Pool,
+        memory: &Resource,
         pause_max: Duration,
     ) -> Result<Self> {
         let mut pieces = pin!(pieces);
         let mut content = Vec::new();
         let mut hash = Sha256::new();
-        let mut permit = memory.take(0)?;
+        let mut permit = memory.take(None, 0)?;
         loop {
             let next = timeout(pause_max, pieces.next()).await;
             let Some(piece) = next.map_err(|_| timed_out())?.transpose()? else {
@@ -54,7 +55,8 @@ impl Component {
             if length > COMPONENT_BYTES_MAX {
                 return Err(too_large(COMPONENT_BYTES_MAX));
             }
-            permit.merge(memory.take(length.div_ceil(KIB) - permit.num_permits())?);
+            let kib = length.div_ceil(KIB) - permit.units();
+            memory.grow(&mut permit, kib)?;
             hash.update(&piece);
             content.extend_from_slice(&piece);
         }
@@ -101,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    async fn receive(memory: &Pool, sizes: &[usize]) -> Result<Component, Code> {
+    async fn receive(memory: &Resource, sizes: &[usize]) -> Result<Component, Code> {
         let pieces = stream::iter(sizes).map(|size| Ok(vec![7; *size].into()));
         let received = Component::receive(pieces, memory, Duration::from_mins(1)).await;
         received.map_err(|error| error.problem().kind())
@@ -109,7 +111,7 @@ mod tests {
 
     #[tokio::test]
     async fn digest_covers_all_pieces() {
-        let component = receive(&Pool::new(8, "KiB"), &[1, 0, 2 * KIB])
+        let component = receive(&Resource::new(8, "KiB"), &[1, 0, 2 * KIB])
             .await
             .unwrap();
         assert_eq!(component.content, vec![7; 2 * KIB + 1]);
@@ -121,7 +123,7 @@ mod tests {
 
     #[tokio::test]
     async fn empty_and_oversized_components_are_rejected() {
-        let memory = Pool::new(2 * COMPONENT_BYTES_MAX / KIB, "KiB");
+        let memory = Resource::new(2 * COMPONENT_BYTES_MAX / KIB, "KiB");
         assert_eq!(
             receive(&memory, &[]).await.err(),
             Some(Code::InvalidComponent)
@@ -136,7 +138,7 @@ mod tests {
 
     #[tokio::test]
     async fn memory_is_limited_and_released() {
-        let memory = Pool::new(2, "KiB");
+        let memory = Resource::new(2, "KiB");
         let component = receive(&memory, &[1, 1, 2 * KIB - 2]).await.unwrap();
         assert_eq!(receive(&memory, &[1]).await.err(), Some(Code::Overloaded));
         drop(component);
@@ -145,7 +147,7 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_upload_ends() {
-        let memory = Pool::new(2, "KiB");
+        let memory = Resource::new(2, "KiB");
         let received = Component::receive(stream::pending(), &memory, Duration::from_millis(1));
         assert_eq!(
             received.await.err().unwrap().problem().kind(),

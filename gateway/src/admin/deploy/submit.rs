@@ -92,7 +92,7 @@ pub(super) async fn deploy(
         accepted: options.accept.clone(),
     };
     options.add_consents(&mut deploy.classes)?;
-    let _permit = context.state.limits.admin_requests.take(1)?;
+    let _permit = context.state.limits.admin_requests.take(None, 1)?;
     let hosts = unless_stopped(context, deploying_hosts(&upload, &deploy.classes[0])).await;
     let hosts = hosts.map_err(|error| error.execution(Execution::NotRun))?;
 

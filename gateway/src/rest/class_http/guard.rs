@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use oprc_mesh::cluster_client::{Idempotency, Target};
+use oprc_pool::{Holder, Reservation};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{HttpResponse, Operation, ReadResponse, ResponseRest};
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 use crate::error::Result;
-use crate::limits::{CallerSlot, Share};
+use crate::limits::CallerSlot;
 
 /// How long the gateway tries at least to tell a handler that its client has left. Otherwise the
 /// host notices that the response is not read.
@@ -31,7 +32,7 @@ pub(super) struct HandlerGuard {
     /// `None` after the handler has ended.
     slot: Option<CallerSlot>,
     /// One of the calls of the class, from the start of the handler to its end.
-    share: Option<Share>,
+    share: Option<Reservation>,
 }
 
 impl HandlerGuard {
@@ -131,14 +132,14 @@ impl Drop for HandlerGuard {
                 drop(send(&context, rest, notice).await);
                 drop((slot, share));
             });
-        } else if let Some(own) = share.into_own() {
+        } else if *share.holder() != Holder::Trusted {
             // No host has answered, so the end is unknown.
             let state = &self.context.state;
             let class = state.catalog().class(self.class.as_str()).cloned();
             let wall_ms = class.map_or(0, |class| class.settings.limits.wall_ms);
             let counted = async move {
                 sleep(Duration::from_millis(wall_ms)).await;
-                drop(own);
+                drop(share);
             };
             state.spawn(
                 state

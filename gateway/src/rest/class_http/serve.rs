@@ -106,12 +106,9 @@ pub(crate) async fn serve(
         let _memory;
         (request.body, _memory) = read_payload(&context, &class, &request, body).await?;
         context.check(Permission::InClass(Action::Call, &class))?;
-        // A page asks for all its files at once, so they wait for the share of their visitor.
-        let calls = &context.state.limits.calls;
-        let _permit = match context.caller.consumer() {
-            Some(consumer) => context.within_deadline(calls.wait_for(consumer)).await?,
-            None => calls.take_for(None, 1)?,
-        };
+        // A page asks for all its files at once, so they wait for the quota of their visitor.
+        let slot = context.state.limits.calls.wait(context.caller.consumer());
+        let _slot = context.within_deadline(slot).await?;
         forward_whole(handler, request).await
     };
     let StreamedResponse { head, body } =

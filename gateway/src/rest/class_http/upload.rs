@@ -12,6 +12,7 @@ use axum::body::{Body, HttpBody};
 use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
 use futures::stream;
+use oprc_pool::Reservation;
 use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
 use oprc_types::catalog::{CallTarget, ClassLimits};
@@ -31,7 +32,6 @@ use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{next_chunk, read_to_end, too_large};
-use crate::limits::Share;
 
 /// Memory of an upload in the gateway: pieces of the request and of the response.
 const MEMORY_BYTES: usize = 6 * UPLOAD_PIECE_BYTES_MAX;
@@ -68,7 +68,7 @@ pub(super) async fn read_payload(
     class: &ClassName,
     request: &HandleHttp,
     body: Body,
-) -> Result<(Bytes, Vec<Share>)> {
+) -> Result<(Bytes, Option<Reservation>)> {
     let hint = "send a smaller body, or set upload_mib in the manifest's [class.limits]";
     let read = read_to_end(context, body, REQUEST_BYTES_MAX).await;
     let (payload, memory) = read.map_err(|error| match error.problem().kind() {

@@ -79,15 +79,12 @@ impl Arrivals {
     }
 
     /// Registers a call that arrives now.
-    ///
-    /// # Errors
-    /// `overloaded` if the call would probably be shed later, which costs more.
     pub(crate) fn add(
         &self,
         class: &ClassName,
         method: &MethodName,
         deadline: Instant,
-    ) -> Result<ClientGuard, Problem> {
+    ) -> ClientGuard {
         let mut classes = self.classes.lock();
         let ClassEntry { load, profiles } = classes.entry(class.clone()).or_default();
         if profiles.len() >= PROFILES_MAX {
@@ -108,13 +105,10 @@ impl Arrivals {
             dequeued: OnceLock::new(),
             urgent: SetOnce::new(),
         };
-        let guard = ClientGuard {
+        ClientGuard {
             call: Arc::new(call),
             is_answered: false,
-        };
-        let call = guard.call();
-        call.check(call.profile.expected_delay(), call.arrived)?;
-        Ok(guard)
+        }
     }
 }
 
@@ -151,10 +145,7 @@ impl ClientCall {
     /// # Errors
     /// `overloaded` if its class sheds the call.
     pub(crate) fn check_delay(&self, now: Instant) -> Result<(), Problem> {
-        self.check(self.delay(now), now)
-    }
-
-    fn check(&self, delay: Duration, now: Instant) -> Result<(), Problem> {
+        let delay = self.delay(now);
         if delay < DELAY_MIN
             || self.dequeued.get().is_some()
             || !self.load.shedder.lock().sheds(delay, now)
@@ -257,7 +248,7 @@ mod tests {
         let begun = Instant::now();
         let class = ClassName::parse("A").unwrap();
         let method = &MethodName::parse("m").unwrap();
-        let guard = arrivals.add(&class, method, begun + PATIENT).ok()?;
+        let guard = arrivals.add(&class, method, begun + PATIENT);
         let place = Call {
             caller: 0,
             object: 0,
@@ -266,9 +257,8 @@ mod tests {
         let work = Work::Start(method, place);
         let flow = QUEUE.with(|queue| queue.flow(&class, work));
         let run = async {
-            let mut processor = guard.call().profile.processor(flow).await;
+            let _step = flow.step().await;
             guard.call().check_delay(Instant::now())?;
-            processor.occupy(Instant::now());
             guard.call().start(Instant::now());
             sleep(RUN).await;
             Ok(begun.elapsed())
@@ -299,7 +289,7 @@ mod tests {
         let class = ClassName::parse(class).unwrap();
         let method = MethodName::parse("m").unwrap();
         let deadline = Instant::now() + PATIENT;
-        arrivals.add(&class, &method, deadline).unwrap()
+        arrivals.add(&class, &method, deadline)
     }
 
     #[tokio::test(start_paused = true)]

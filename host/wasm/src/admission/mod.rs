@@ -11,4 +11,4 @@ mod method_profile;
 
 pub(crate) use client_call::Arrivals;
 pub use client_call::{ClientCall, ClientGuard};
-pub(crate) use method_profile::{MethodProfile, Processor};
+pub(crate) use method_profile::MethodProfile;

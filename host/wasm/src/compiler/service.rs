@@ -10,6 +10,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt as _, Shared};
+use oprc_pool::Pool;
 use oprc_telemetry::metrics::Counter;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
@@ -27,7 +28,6 @@ use super::process::{self, CompileError, disk_problem};
 use crate::assets::without_assets;
 use crate::engine_config::OnDemand;
 use crate::error::{blocking, error_chain};
-use crate::limits::ClassPool;
 
 /// Components that are being compiled or wait for it; half of them can be of one class. The host
 /// rejects further ones with `overloaded`.
@@ -45,10 +45,10 @@ pub struct Compiler {
     /// The compilations that are queued or running.
     compilations: Mutex<HashMap<Digest, Compilation>>,
     /// One entry for each of them.
-    queue: ClassPool,
+    queue: Pool,
     /// One slot for each compiler process. If there are two, a class gets only one, so that its
     /// slow components block no other class.
-    slots: ClassPool,
+    slots: Pool,
     refusals: Mutex<HashMap<Digest, Refusal>>,
     /// The latest component with assets for each digest of a component without them.
     latest_with_code: Mutex<HashMap<Digest, Digest>>,
@@ -99,8 +99,8 @@ impl Compiler {
             components,
             cache,
             compilations: Mutex::default(),
-            queue: ClassPool::new(COMPILATIONS_MAX),
-            slots: ClassPool::new(processes as usize),
+            queue: Pool::new(COMPILATIONS_MAX),
+            slots: Pool::new(processes as usize),
             refusals: Mutex::default(),
             latest_with_code: Mutex::default(),
             refused: Counter::default(),
@@ -133,9 +133,10 @@ impl Compiler {
             let problem = reached.problem("compiling components");
             problem.retry_after_ms(RETRY_AFTER_MS)
         })?;
-        let this = Arc::clone(self);
+        let (this, class) = (Arc::clone(self), class.clone());
         let task = self.tasks.spawn(async move {
-            let compilation = this.compile(digest, entry.class(), limits);
+            let _entry = entry;
+            let compilation = this.compile(digest, &class, limits);
             let result = this.stop.run_until_cancelled(compilation).await;
             this.compilations.lock().remove(&digest);
             result
@@ -276,7 +277,7 @@ impl Compiler {
 
     /// Stops the start of compilations until the returned slots are dropped.
     #[cfg(test)]
-    pub(crate) fn pause(&self) -> Vec<crate::limits::Reservation> {
+    pub(crate) fn pause(&self) -> Vec<oprc_pool::Reservation> {
         let classes = (0..usize::MAX).map(|n| crate::limits::test_class(&format!("Other{n}")));
         classes
             .map_while(|class| self.slots.take(&class).ok())

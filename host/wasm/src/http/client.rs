@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use hyper::Request;
 use hyper::header::HeaderValue;
+use oprc_pool::{Fraction, Pool, Reservation};
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
 use oprc_types::id::ClassName;
 use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
@@ -29,14 +30,14 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::connect::{DnsResolver, TlsClient, connect};
 use super::exchange::{ResponseHead, Timeouts, exchange};
-use crate::limits::{ClassPool, Reservation, TotalMemory};
+use crate::limits::TotalMemory;
 
 /// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more
 /// than it can have tasks.
 const TASK_REQUESTS_MAX: usize = 1_536;
-/// One class can use three quarters of the memory for buffered requests. On the smallest host, that
-/// is enough for the largest request.
-const BUFFER_MEMORY_FACTOR: usize = 3;
+/// The quota of a class in the requests of tasks, and in the memory for buffered requests. On the
+/// smallest host, that is enough for the largest request.
+const CLASS_QUOTA: Fraction = Fraction(3, 4);
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS
 /// configuration.
@@ -45,9 +46,9 @@ pub(crate) struct HttpClient(Arc<Shared>);
 
 struct Shared {
     /// One slot for each request of a turn.
-    slots: ClassPool,
-    task_slots: ClassPool,
-    buffer_memory: ClassPool,
+    slots: Pool,
+    task_slots: Pool,
+    buffer_memory: Pool,
     resolver: DnsResolver,
     tls: TlsClient,
     /// The idempotency keys of requests that have no response yet. The token of a key is cancelled
@@ -82,12 +83,9 @@ impl HttpClient {
     /// Creates a client without open connections, for a host with this memory.
     pub(crate) fn with_memory(memory: TotalMemory) -> Self {
         Self(Arc::new(Shared {
-            slots: ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX),
-            task_slots: ClassPool::with_factor(TASK_REQUESTS_MAX, 3),
-            buffer_memory: ClassPool::with_factor(
-                memory.outgoing_body_bytes(),
-                BUFFER_MEMORY_FACTOR,
-            ),
+            slots: Pool::new(HTTP_REQUESTS_PER_HOST_MAX),
+            task_slots: Pool::with_class_quota(TASK_REQUESTS_MAX, CLASS_QUOTA),
+            buffer_memory: Pool::with_class_quota(memory.outgoing_body_bytes(), CLASS_QUOTA),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
             locked_keys: Mutex::default(),
@@ -95,7 +93,7 @@ impl HttpClient {
     }
 
     /// The memory for requests whose keys depend on their bodies, in bytes.
-    pub(super) fn buffer_memory(&self) -> ClassPool {
+    pub(super) fn buffer_memory(&self) -> Pool {
         self.0.buffer_memory.clone()
     }
 

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 
+use oprc_pool::Pool;
 use oprc_tls::https_client_config;
 use oprc_types::egress::{Destination, EgressPolicy, Host};
 use oprc_types::id::ClassName;
@@ -19,7 +20,6 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use wasmtime_wasi_http::Error;
 
 use super::limited_stream::LimitedStream;
-use crate::limits::ClassPool;
 
 /// Addresses of one origin that are tried, one after the other.
 const ADDRESSES_MAX: usize = 4;
@@ -29,11 +29,11 @@ const ADDRESSES_MAX: usize = 4;
 const LOOKUPS_MAX: usize = 64;
 
 /// The system's DNS resolver, with a limit on concurrent lookups.
-pub(crate) struct DnsResolver(ClassPool);
+pub(crate) struct DnsResolver(Pool);
 
 impl DnsResolver {
     pub(super) fn new() -> Self {
-        Self(ClassPool::new(LOOKUPS_MAX))
+        Self(Pool::new(LOOKUPS_MAX))
     }
 
     /// Returns all addresses of a name. The task holds the slot, so a caller that times out does

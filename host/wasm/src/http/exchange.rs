@@ -14,6 +14,7 @@ use hyper::client::conn::http1;
 use hyper::header::{CONNECTION, HeaderMap, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use oprc_pool::Reservation;
 use oprc_types::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECT_MS_MAX, HTTP_RESPONSE_HEAD_BYTES_MAX};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
@@ -22,7 +23,6 @@ use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
 use super::limited_stream::LimitedStream;
-use crate::limits::Reservation;
 
 /// Headers that a response may have.
 const RESPONSE_HEADERS_MAX: usize = 256;

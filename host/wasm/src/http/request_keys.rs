@@ -16,6 +16,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::Request;
 use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderValue};
+use oprc_pool::{Pool, Reservation};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::HTTP_BODY_BYTES_MAX;
 use oprc_types::loose_names;
@@ -31,7 +32,6 @@ use crate::call::CallContext;
 use crate::error::{busy, internal};
 use crate::journal::GeneratedUuids;
 use crate::journal::{ClockReadings, hash_parts};
-use crate::limits::{ClassPool, Reservation};
 
 /// A buffered body may pause for half the time of its run, within these bounds. After that, the
 /// guest probably waits for the response before it writes more.
@@ -51,7 +51,7 @@ pub(super) struct RequestKeys {
     readings: Option<ClockReadings>,
     pause_max: Duration,
     /// The host's memory for buffered requests, in bytes.
-    memory: ClassPool,
+    memory: Pool,
     /// By the hash of method and URL. Each request passes the counts on to the next one. So equal
     /// requests are numbered in the order of their beginning, which a replay repeats.
     counts: HashMap<[u8; 32], oneshot::Receiver<Counts>>,
@@ -76,7 +76,7 @@ impl RequestKeys {
         object: &str,
         salt: &[u8],
         uuids: GeneratedUuids,
-        memory: ClassPool,
+        memory: Pool,
     ) -> Self {
         Self {
             call_hash: hash_parts(&[
@@ -129,7 +129,7 @@ impl RequestKeys {
 
         let delimiter = multipart_delimiter(request.headers());
         let (uuids, readings) = (self.uuids.clone(), self.readings.clone());
-        let memory = self.memory.reservation(self.counts_memory.class());
+        let memory = self.memory.reservation(self.counts_memory.holder().clone());
         let read = Buffer::read(mem::take(request.body_mut()), memory, self.pause_max);
         let (finish, finished) = oneshot::channel();
 
@@ -242,7 +242,7 @@ mod tests {
     use super::*;
     use crate::tests::call;
 
-    fn run(memory: &ClassPool) -> RequestKeys {
+    fn run(memory: &Pool) -> RequestKeys {
         let call = call("C", "m").unwrap();
         RequestKeys::new(&call, "", &[], GeneratedUuids::default(), memory.clone())
     }
@@ -254,7 +254,7 @@ mod tests {
 
     /// The keys of one attempt. A request is a URL and a body, whose pieces `|` separates.
     async fn keys(requests: &[(&str, &'static str)]) -> Vec<HeaderValue> {
-        let mut run = run(&ClassPool::new(MIB));
+        let mut run = run(&Pool::new(MIB));
         let mut keys = Vec::new();
         for &(url, text) in requests {
             let buffered = run.by_content(url, &mut body(stream::iter(text.split('|'))));
@@ -276,7 +276,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn equal_request_is_counted_even_if_it_is_slower_and_cancelled() {
-        let mut run = run(&ClassPool::new(MIB));
+        let mut run = run(&Pool::new(MIB));
         let slow = tokio::time::sleep(PAUSE_MIN / 2).map(|()| "ann");
         drop(run.by_content("/", &mut body(stream::once(slow))));
         let second = run.by_content("/", &mut body(stream::iter(["ann"])));
@@ -286,14 +286,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn body_that_waits_for_the_response_ends_the_run() {
-        let mut run = run(&ClassPool::new(MIB));
+        let mut run = run(&Pool::new(MIB));
         let buffered = run.by_content("/", &mut body(stream::pending()));
         assert_eq!(buffered.await.err().unwrap().kind(), Code::Invalid);
     }
 
     #[tokio::test]
     async fn body_beyond_the_quota_ends_the_run_and_frees_its_memory() {
-        let mut run = run(&ClassPool::new(16 * COUNT_BYTES));
+        let mut run = run(&Pool::new(16 * COUNT_BYTES));
         let endless = run.by_content("/", &mut body(stream::repeat("more")));
         assert_eq!(endless.await.err().unwrap().kind(), Code::Overloaded);
         let small = run.by_content("/", &mut body(stream::iter(["ann"])));
@@ -305,7 +305,7 @@ mod tests {
         let [before, after, other] = ["payOut", "pay_out", "pay"].map(|name| {
             let call = call("C", name).unwrap();
             let uuids = GeneratedUuids::default();
-            RequestKeys::new(&call, "", &[], uuids, ClassPool::new(MIB)).by_position(0)
+            RequestKeys::new(&call, "", &[], uuids, Pool::new(MIB)).by_position(0)
         });
         assert_eq!(before, after);
         assert_ne!(before, other);
@@ -319,7 +319,7 @@ mod tests {
             ..call("C", "m").unwrap()
         };
         let uuids = GeneratedUuids::default();
-        let run = RequestKeys::new(&call, "a", b"salt", uuids, ClassPool::new(MIB));
+        let run = RequestKeys::new(&call, "a", b"salt", uuids, Pool::new(MIB));
         assert_eq!(run.by_position(2), "oprc-4c4fb5adc2f3c7aa871b5562be55baa7");
 
         let by_content = keys(&[("/", "ann")]).await;

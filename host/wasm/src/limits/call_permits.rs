@@ -17,14 +17,13 @@
 
 use std::sync::Arc;
 
+use oprc_pool::{Fraction, KeyedSemaphores, LimitReached, Pool, PoolUsage, Reservation};
 use oprc_types::catalog::MethodKind;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{CALL_DEPTH, KIB, MIB};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::class_pool::{ClassPool, LimitReached, PoolUsage, Reservation};
-use super::keyed_semaphores::KeyedSemaphores;
 use crate::admission::MethodProfile;
 use crate::call::CallContext;
 use crate::error::{RETRY_AFTER_MS, busy};
@@ -37,25 +36,23 @@ const RECOVERY_LEVELS: usize = CALL_DEPTH.default as usize + 1;
 const LEVELS_MAX: usize = CALL_DEPTH.cap as usize + RECOVERY_LEVELS;
 /// One part in this many of the memory is the reserve.
 const RESERVE_DIVISOR: usize = 8;
-/// One class alone can use three quarters of the other memory.
-const MEMORY_FACTOR: usize = 3;
-/// The calls of clients start within two thirds of it. The rest of the quota is for runs that need
-/// more than expected, and for their nested calls.
-const START_FACTOR: usize = 2;
+/// The quota of a class in the other memory, and in the slots for tasks.
+const CLASS_QUOTA: Fraction = Fraction(3, 4);
+/// The calls of clients start within this part of the memory. The rest of the quota is for runs
+/// that need more than expected, and for their nested calls.
+const START_QUOTA: Fraction = Fraction(2, 3);
 /// Tasks have this many slots for each four slots of turns.
 const TASK_SLOTS_QUARTERS: usize = 3;
-/// One class alone can use three quarters of the slots for tasks.
-const TASK_SLOTS_FACTOR: usize = 3;
 /// The bytes of a permit are a multiple of this, so that small growth does not lock the pool.
 const GRANULE_BYTES: usize = 256 * KIB;
 
 /// The slots and the memory for the calls of a host. Clones refer to the same ones.
 #[derive(Debug, Clone)]
 pub(crate) struct CallPermits {
-    slots: ClassPool,
-    memory: ClassPool,
-    task_slots: ClassPool,
-    task_memory: ClassPool,
+    slots: Pool,
+    memory: Pool,
+    task_slots: Pool,
+    task_memory: Pool,
     /// The most slots that a call takes, and so the slots of the reserve for each level.
     slots_per_call_max: u32,
     /// Idle instances are evicted while more slots than this are in use.
@@ -88,10 +85,10 @@ impl CallPermits {
         let reserve_bytes = bytes / RESERVE_DIVISOR;
         let task_slots = slots as usize * TASK_SLOTS_QUARTERS / 4;
         Self {
-            slots: ClassPool::new(slots as usize),
-            memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
-            task_slots: ClassPool::with_factor(task_slots, TASK_SLOTS_FACTOR),
-            task_memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
+            slots: Pool::new(slots as usize),
+            memory: Pool::with_class_quota(bytes - reserve_bytes, CLASS_QUOTA),
+            task_slots: Pool::with_class_quota(task_slots, CLASS_QUOTA),
+            task_memory: Pool::with_class_quota(bytes - reserve_bytes, CLASS_QUOTA),
             slots_per_call_max: SLOTS_PER_CALL_MAX,
             crowded_slots: slots as usize / 2,
             reserve_bytes,
@@ -186,7 +183,7 @@ impl CallPermits {
         let expected = permit.profile.as_deref().map_or(0, MethodProfile::bytes);
         let bytes = expected.min(self.expected_bytes_max).max(GRANULE_BYTES);
         let bytes = bytes.next_multiple_of(GRANULE_BYTES);
-        permit.memory.grow_within(START_FACTOR, bytes).is_ok()
+        permit.memory.grow_within(START_QUOTA, bytes).is_ok()
     }
 
     /// Returns a permit without slots and bytes.
@@ -300,8 +297,10 @@ impl CallPermit {
 }
 
 fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
-    let LimitReached { class, held, max } = reached;
-    let class_max = max / (MEMORY_FACTOR + 1) * MEMORY_FACTOR;
+    let LimitReached {
+        holder, held, max, ..
+    } = reached;
+    let class_max = CLASS_QUOTA.of(*max as u64) as usize;
     if bytes > class_max {
         let mib = class_max / MIB;
         let detail = format!("the method exceeded the {mib} MiB that this host has for one class");
@@ -309,7 +308,7 @@ fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
             .hint("give the host more memory, or use less");
     }
     busy(&format!(
-        "class {class} uses its quota of the memory for running functions on this host: {} of {} MiB",
+        "{holder} uses its quota of the memory for running functions on this host: {} of {} MiB",
         held / MIB,
         max / MIB
     ))

@@ -27,6 +27,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::future::{MaybeDone, maybe_done, poll_immediate};
+use oprc_pool::{ClassSemaphores, KeyedSemaphores};
 use oprc_types::catalog::MethodKind;
 use oprc_types::id::ClassName;
 use parking_lot::Mutex;
@@ -35,7 +36,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::task::{JoinError, JoinHandle, yield_now};
 use tokio::time::{Instant, timeout_at};
 
-use super::{ClassSemaphores, KeyedSemaphores, runtime_threads};
+use super::runtime_threads;
 use crate::call::{CallContext, WORKFLOW_REPLAY_FACTOR};
 use crate::fair_queue::{Call, FairQueue, Flow, Work, flow_key};
 

@@ -8,11 +8,12 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use oprc_types::error::Problem;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
-use crate::admission::{ClientCall, MethodProfile, Processor};
+use crate::admission::{ClientCall, MethodProfile};
 use crate::call::CallContext;
-use crate::fair_queue::{Call, Work, flow_key};
+use crate::fair_queue::{Call, Step, Work, flow_key};
 use crate::instance::RunResources;
 use crate::limits::{CallPermit, ExecutionTime};
 
@@ -26,7 +27,8 @@ const REPLY_DIVISOR: u32 = 8;
 pub(crate) struct Computing<'c> {
     profile: &'c MethodProfile,
     since: Instant,
-    processor: Option<Processor<'c>>,
+    /// `None` if the call has bypassed the fair queue.
+    step: Option<Step>,
 }
 
 impl Drop for Computing<'_> {
@@ -58,7 +60,7 @@ pub(crate) async fn admit<'c>(
     } else {
         limits.permits.acquire_expected(call, slots)
     };
-    let (permit, processor) = if let Some(permit) = at_once {
+    let (permit, step) = if let Some(permit) = at_once {
         (permit, None)
     } else {
         // boxed, so that the futures of other calls stay small
@@ -72,17 +74,17 @@ pub(crate) async fn admit<'c>(
     let computing = Computing {
         profile,
         since,
-        processor,
+        step,
     };
     Ok((permit, Some(computing)))
 }
 
-async fn wait<'c>(
+async fn wait(
     limits: &RunResources,
     call: &CallContext,
-    client: &'c ClientCall,
+    client: &ClientCall,
     slots: u32,
-) -> Result<(CallPermit, Option<Processor<'c>>), Problem> {
+) -> Result<(CallPermit, Option<Step>), Problem> {
     let now = Instant::now();
     let in_order = async {
         let place = Call {
@@ -92,17 +94,20 @@ async fn wait<'c>(
         };
         let work = Work::Start(&call.method, place);
         let flow = limits.scheduler.queue.flow(&call.class, work);
-        let mut processor = client.profile.processor(flow).await;
+        // The thread first serves other requests. Otherwise a call that ends within one poll would
+        // always find a processor, and the queue would form in the sockets, where it is not seen.
+        if client.profile.is_costly() {
+            yield_now().await;
+        }
+        let step = flow.step().await;
         // This is the last check. The head of a shedding queue is always near the limit, so a later
         // one would reject most of the calls that have occupied a processor.
-        let granted = Instant::now();
-        client.check_delay(granted)?;
-        processor.occupy(granted);
+        client.check_delay(Instant::now())?;
 
         let permit = limits
             .permits
             .wait(call, slots, |class| limits.idle.evict(class));
-        Ok((permit.await?, Some(processor)))
+        Ok((permit.await?, Some(step)))
     };
     let left = client.deadline.saturating_duration_since(now);
     let usable = left.saturating_sub(left / REPLY_DIVISOR);
@@ -127,8 +132,8 @@ pub(crate) async fn compute<F: Future>(
 ) -> F::Output {
     poll_fn(|cx| {
         let polled = run.as_mut().poll(cx);
-        if let Some(processor) = computing.as_mut().and_then(|it| it.processor.as_mut()) {
-            processor.set_cost(time.used());
+        if let Some(step) = computing.as_mut().and_then(|it| it.step.as_mut()) {
+            step.cost = time.used();
         }
         if polled.is_ready() || !time.is_interrupted() {
             drop(computing.take());

@@ -250,15 +250,12 @@ impl LoadedComponent {
     }
 
     /// Registers the call of a client, before it waits for anything. See [`CallContext::client`].
-    ///
-    /// # Errors
-    /// `overloaded` if its class sheds it at once.
     pub fn register_client(
         &self,
         class: &ClassName,
         method: &MethodName,
         deadline: Instant,
-    ) -> Result<ClientGuard, Problem> {
+    ) -> ClientGuard {
         self.limits.scheduler.queue.note_client();
         self.arrivals.add(class, method, deadline)
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use oprc_pool::{KeyedSemaphores, PoolUsage};
 use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Problem};
@@ -30,7 +31,7 @@ use crate::fair_queue::FairQueue;
 use crate::http::HttpClient;
 use crate::imports::Linkers;
 use crate::instance::{IdleInstance, IdleInstances, RunResources};
-use crate::limits::{EpochTicker, KeyedSemaphores, PoolUsage, Scheduler, runtime_threads};
+use crate::limits::{EpochTicker, Scheduler, runtime_threads};
 
 /// The components whose lists of static files stay in memory.
 const ASSET_LISTS_MAX: usize = 256;

@@ -264,9 +264,7 @@ async fn call_of_a_client_waits_for_a_slot_until_shortly_before_its_deadline() {
     let of_client = |patience| {
         let mut call = json("increment", "[1]");
         let deadline = tokio::time::Instant::now() + patience;
-        let client = component
-            .register_client(&call.class, &call.method, deadline)
-            .unwrap();
+        let client = component.register_client(&call.class, &call.method, deadline);
         call.client = Some(client.call().clone());
         call.limits.wall_ms = 60_000;
         (call, client)

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Request;
+use oprc_pool::Pool;
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::{Timeouts, exchange};
-use crate::limits::{ClassPool, test_class};
+use crate::limits::test_class;
 
 /// Sends a request to a server that answers with `response` and then closes the connection. Returns
 /// the size of the body; `None` if the response is rejected.
@@ -35,7 +36,7 @@ fn receive(response: &[u8]) -> Option<usize> {
             let request = Request::get("/").body(body).unwrap();
             let timeouts = Timeouts::from_options(None, Instant::now() + Duration::from_mins(1));
             let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-            let slot = ClassPool::new(1).take(&test_class("C")).unwrap();
+            let slot = Pool::new(1).take(&test_class("C")).unwrap();
             let (response, _connection) = exchange(client, request, timeouts, permit, slot)
                 .await
                 .ok()?;

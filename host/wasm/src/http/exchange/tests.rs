@@ -6,16 +6,17 @@ use bytes::Bytes;
 use futures::stream;
 use http_body_util::{Empty, Full, StreamBody};
 use hyper::body::Frame;
+use oprc_pool::Pool;
 use oprc_types::limits::HTTP_RESPONSE_WIRE_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::*;
-use crate::limits::{ClassPool, test_class};
+use crate::limits::test_class;
 
 /// Sends a request to a server that answers with `response` and leaves the connection open.
-async fn post(body: WasiBody, response: String, slots: &ClassPool) -> Result<ResponseHead, Error> {
+async fn post(body: WasiBody, response: String, slots: &Pool) -> Result<ResponseHead, Error> {
     let (client, mut server) = duplex(1024 * 1024);
     tokio::spawn(async move {
         // hyper rejects a response that arrives before the request was sent
@@ -32,7 +33,7 @@ async fn post(body: WasiBody, response: String, slots: &ClassPool) -> Result<Res
 
 async fn receive(response: String) -> Result<ResponseHead, Error> {
     let body = Empty::new().map_err(|never| match never {}).boxed_unsync();
-    post(body, response, &ClassPool::new(1)).await
+    post(body, response, &Pool::new(1)).await
 }
 
 #[tokio::test]
@@ -74,7 +75,7 @@ async fn endless_interim_responses_are_rejected() {
 
 #[tokio::test]
 async fn connection_with_an_unfinished_request_keeps_its_slot() {
-    let slots = ClassPool::new(1);
+    let slots = Pool::new(1);
     let endless = StreamBody::new(stream::pending::<Result<Frame<Bytes>, Error>>());
     let response = "HTTP/1.1 204 \r\n\r\n".into();
     let sent = post(endless.boxed_unsync(), response, &slots).await;

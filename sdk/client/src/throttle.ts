@@ -44,9 +44,13 @@ export class Throttle {
     this.#decay();
     if (isRetry && this.#rejectedRetries >= 0.1 * this.#accepted + ALLOWANCE) return false;
 
-    const isAdmitted =
-      this.#rejected < ALLOWANCE || this.#sent < SURPLUS * this.#accepted + ALLOWANCE;
+    const wanted = SURPLUS * this.#accepted + ALLOWANCE;
+    const isThrottling = this.#rejected >= ALLOWANCE;
+    const isAdmitted = !isThrottling || this.#sent < wanted;
     if (isAdmitted) this.#sent += 1;
+    // A burst before the throttling must leave no debt. Both sides of the comparison decay, so the
+    // client would send nothing for seconds.
+    if (!isThrottling) this.#sent = Math.min(this.#sent, wanted);
     return isAdmitted;
   }
 

@@ -36,6 +36,19 @@ test("attempts follow the capacity of the server, during an overload and after i
   assert.deepEqual(await offer(100, 200), { sent: 100, accepted: 100 });
 });
 
+test("a client sends again right after a burst that the server has rejected", async (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  const throttle = new Throttle();
+  const reject = () => Promise.reject(new CallError("overloaded", "full"));
+  await Promise.allSettled(Array.from({ length: 5_000 }, () => throttle.run(false, reject)));
+
+  nowMs += 10;
+  for (let call = 0; call < 1_000; call++) {
+    assert.equal(await throttle.run(false, async () => call), call);
+  }
+});
+
 test("rejected retries stay within their budget", async (t) => {
   const { sent, accepted } = await setUp(t)(2_000, 200, true);
   assert.ok(sent - accepted < 0.1 * accepted + 20, `${sent} sent, ${accepted} accepted`);

@@ -872,10 +872,15 @@ impl Throttle {
     pub(crate) fn admits(&mut self, is_retry: bool) -> bool {
         self.decay();
         let has_budget = self.rejected_retries < 0.1 * self.accepted + Self::ALLOWANCE;
-        let is_wanted = self.rejected < Self::ALLOWANCE
-            || self.sent < Self::SURPLUS * self.accepted + Self::ALLOWANCE;
-        let is_admitted = is_wanted && (has_budget || !is_retry);
+        let wanted = Self::SURPLUS * self.accepted + Self::ALLOWANCE;
+        let is_throttling = self.rejected >= Self::ALLOWANCE;
+        let is_admitted = (!is_throttling || self.sent < wanted) && (has_budget || !is_retry);
         self.sent += f64::from(is_admitted);
+        // A burst before the throttling must leave no debt. Both sides of the comparison decay, so
+        // the client would send nothing for seconds.
+        if !is_throttling {
+            self.sent = self.sent.min(wanted);
+        }
         is_admitted
     }
 

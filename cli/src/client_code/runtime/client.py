@@ -301,8 +301,13 @@ class _Throttle:
                 return False
 
             wanted = self.SURPLUS * self._accepted + self.ALLOWANCE
-            is_admitted = self._rejected < self.ALLOWANCE or self._sent < wanted
+            is_throttling = self._rejected >= self.ALLOWANCE
+            is_admitted = not is_throttling or self._sent < wanted
             self._sent += is_admitted
+            # A burst before the throttling must leave no debt. Both sides of the comparison decay,
+            # so the client would send nothing for seconds.
+            if not is_throttling:
+                self._sent = min(self._sent, wanted)
             return is_admitted
 
     def _decay(self) -> None:

@@ -37,6 +37,18 @@ impl Fraction {
     }
 }
 
+impl Holder {
+    /// Whether it counts for [`Fraction::END_USERS`].
+    pub fn is_end_user(&self) -> bool {
+        matches!(self, Self::User(_) | Self::Visitor(_))
+    }
+
+    /// Whether it counts for [`Fraction::VISITORS`].
+    pub fn is_visitor(&self) -> bool {
+        matches!(self, Self::Visitor(_))
+    }
+}
+
 impl From<&ClassName> for Holder {
     fn from(class: &ClassName) -> Self {
         Self::Class(class.clone())

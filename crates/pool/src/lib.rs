@@ -2,8 +2,7 @@
 //!
 //! Each such resource is a [`Pool`], and all pools have one rule: a [`Holder`] may have a
 //! [`Fraction`] of the units that the other holders leave (dynamic thresholds: Choudhury and Hahne,
-//! IEEE/ACM Transactions on Networking 6, 1998). So quotas shrink as a pool fills, and the last
-//! unit goes to a holder without any.
+//! IEEE/ACM Transactions on Networking 6, 1998). So quotas shrink as a pool fills.
 
 mod holder;
 mod keyed_semaphores;

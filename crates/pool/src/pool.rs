@@ -27,14 +27,16 @@ struct Inner {
 
 #[derive(Debug, Default)]
 struct Ledger {
-    /// The units that holders share. After [`Pool::resize`], `shared` can exceed it.
+    /// The units that holders share.
     size: usize,
+    /// See [`Pool::set_ceiling`].
+    ceiling: Option<usize>,
     shared: usize,
     /// The units beyond the shared units; see [`Reservation::set_reserve`].
     reserve: usize,
     of_visitors: usize,
     of_end_users: usize,
-    /// The shared units of each holder that has some and has a quota.
+    /// The units of each holder that has some and has a quota, without units of the reserve.
     by_holder: HashMap<Holder, usize>,
 }
 
@@ -50,7 +52,10 @@ pub struct PoolUsage {
 pub struct Reservation {
     pool: Pool,
     holder: Holder,
+    /// The units that count for the pool. See [`Self::release_to_others`].
     shared: usize,
+    /// The units that count for the holder.
+    own: usize,
     reserve: usize,
     reserve_max: usize,
 }
@@ -66,17 +71,17 @@ pub struct LimitReached {
     pub max: usize,
 }
 
-/// Which limit refuses units. The pool checks the limits in this order.
+/// Which limit refuses units.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limit {
-    /// The pool is full.
+    /// The quota of the holder itself. For a holder that has units, the pool checks it first.
+    Own,
+    /// The pool is full, or at its ceiling.
     Size,
     /// [`Fraction::VISITORS`]
     Visitors,
     /// [`Fraction::END_USERS`]
     EndUsers,
-    /// The quota of the holder itself.
-    Own,
 }
 
 impl Pool {
@@ -99,9 +104,10 @@ impl Pool {
         }))
     }
 
-    /// Changes the size, and thereby all quotas. Reservations keep their units.
-    pub fn resize(&self, size: usize) {
-        self.0.ledger.lock().size = size;
+    /// Sets or lifts a limit below the size, which also lowers the quota of each single holder.
+    /// Reservations keep their units.
+    pub fn set_ceiling(&self, ceiling: Option<usize>) {
+        self.0.ledger.lock().ceiling = ceiling;
         self.wake_waiting();
     }
 
@@ -142,6 +148,7 @@ impl Pool {
             pool: self.clone(),
             holder: holder.into(),
             shared: 0,
+            own: 0,
             reserve: 0,
             reserve_max: 0,
         }
@@ -204,20 +211,22 @@ impl Ledger {
 
     /// Checks that `holder`, whose own quota is `quota`, may take `units` more.
     fn check(&self, holder: &Holder, quota: Fraction, units: usize) -> Result<(), LimitReached> {
-        let free = self.size.saturating_sub(self.shared);
-        let exceeds =
-            |held: usize, quota: Fraction| (held + units) as u64 > quota.of((held + free) as u64);
-        let is_visitor = matches!(holder, Holder::Visitor(_));
-        let is_end_user = is_visitor || matches!(holder, Holder::User(_));
+        let free = self.size - self.shared;
+        let usable = self
+            .ceiling
+            .map_or(free, |it| it.saturating_sub(self.shared).min(free));
+        let exceeds = |held: usize, quota: Fraction, free: usize| {
+            (held + units) as u64 > quota.of((held + free) as u64)
+        };
         let held = self.of(holder);
-        let limit = if units > free {
+        let limit = if units > usable && held == 0 {
             Limit::Size
-        } else if is_visitor && exceeds(self.of_visitors, Fraction::VISITORS) {
-            Limit::Visitors
-        } else if is_end_user && exceeds(self.of_end_users, Fraction::END_USERS) {
-            Limit::EndUsers
-        } else if exceeds(held, quota) {
+        } else if exceeds(held, quota, usable) {
             Limit::Own
+        } else if holder.is_visitor() && exceeds(self.of_visitors, Fraction::VISITORS, free) {
+            Limit::Visitors
+        } else if holder.is_end_user() && exceeds(self.of_end_users, Fraction::END_USERS, free) {
+            Limit::EndUsers
         } else {
             return Ok(());
         };
@@ -229,17 +238,21 @@ impl Ledger {
         })
     }
 
-    /// Applies `change` to each count that includes the shared units of `holder`.
-    fn update(&mut self, holder: &Holder, change: impl Fn(usize) -> usize) {
+    /// Applies `change` to the sums that include the units of `holder`.
+    fn update_shared(&mut self, holder: &Holder, change: impl Fn(usize) -> usize) {
         self.shared = change(self.shared);
-        match holder {
-            Holder::Trusted => return,
-            Holder::Class(_) => {}
-            Holder::User(_) => self.of_end_users = change(self.of_end_users),
-            Holder::Visitor(_) => {
-                self.of_visitors = change(self.of_visitors);
-                self.of_end_users = change(self.of_end_users);
-            }
+        if holder.is_end_user() {
+            self.of_end_users = change(self.of_end_users);
+        }
+        if holder.is_visitor() {
+            self.of_visitors = change(self.of_visitors);
+        }
+    }
+
+    /// Applies `change` to the units of `holder` itself.
+    fn update_own(&mut self, holder: &Holder, change: impl Fn(usize) -> usize) {
+        if *holder == Holder::Trusted {
+            return;
         }
         match change(self.of(holder)) {
             0 => self.by_holder.remove(holder),
@@ -271,8 +284,10 @@ impl Reservation {
         let mut ledger = self.pool.0.ledger.lock();
         match ledger.check(&self.holder, quota, units) {
             Ok(()) => {
-                ledger.update(&self.holder, |held| held + units);
+                ledger.update_shared(&self.holder, |sum| sum + units);
+                ledger.update_own(&self.holder, |held| held + units);
                 self.shared += units;
+                self.own += units;
             }
             Err(_) if ledger.reserve + units <= self.reserve_max => {
                 ledger.reserve += units;
@@ -283,6 +298,13 @@ impl Reservation {
         Ok(())
     }
 
+    /// Lets other holders have the units. They still count for the quota of this holder.
+    pub fn release_to_others(&mut self) {
+        let units = std::mem::take(&mut self.shared);
+        (self.pool.0.ledger.lock()).update_shared(&self.holder, |sum| sum - units);
+        self.pool.wake_waiting();
+    }
+
     /// Who the units count for.
     pub fn holder(&self) -> &Holder {
         &self.holder
@@ -290,7 +312,7 @@ impl Reservation {
 
     /// The units that the reservation has.
     pub fn units(&self) -> usize {
-        self.shared + self.reserve
+        self.own + self.reserve
     }
 }
 
@@ -300,7 +322,8 @@ impl Drop for Reservation {
             return; // otherwise a task that waits would wake itself with each attempt
         }
         let mut ledger = self.pool.0.ledger.lock();
-        ledger.update(&self.holder, |held| held - self.shared);
+        ledger.update_shared(&self.holder, |sum| sum - self.shared);
+        ledger.update_own(&self.holder, |held| held - self.own);
         ledger.reserve -= self.reserve;
         drop(ledger);
         self.pool.wake_waiting();

@@ -70,17 +70,30 @@ fn tasks_of_a_class_wait_in_order_and_delay_no_other_class() {
 }
 
 #[test]
-fn smaller_pool_lowers_the_quotas_and_takes_no_units_back() {
+fn ceiling_lowers_the_quotas_and_takes_no_units_back() {
     let pool = Pool::new(1_000);
     let eve = Holder::User("eve".into());
     let mut hers = take_all(&pool, &eve);
-    pool.resize(50);
+    pool.set_ceiling(Some(50));
     assert_eq!((hers.len(), pool.usage().in_use), (100, 100));
     assert_eq!(pool.check(Holder::Trusted).unwrap_err().limit, Limit::Size);
 
     hers.truncate(5);
     let mut next = pin!(pool.wait(eve));
     assert!(next.as_mut().now_or_never().is_none());
-    pool.resize(1_000);
+    pool.set_ceiling(None);
     assert!(next.now_or_never().is_some());
+}
+
+#[test]
+fn released_units_count_only_for_their_holder() {
+    let pool = Pool::new(1);
+    let [eve, ann] = ["eve", "ann"].map(|name| Holder::Visitor(name.into()));
+    let mut abandoned = pool.take(eve.clone()).unwrap();
+    abandoned.release_to_others();
+    assert_eq!(pool.check(eve).unwrap_err().limit, Limit::Own);
+    assert!(pool.check(ann).is_ok());
+
+    drop(abandoned);
+    assert_empty(&pool);
 }

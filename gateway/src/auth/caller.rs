@@ -49,7 +49,7 @@ impl<'a> Consumer<'a> {
         let (Holder::User(name) | Holder::Visitor(name)) = holder else {
             return None;
         };
-        let is_visitor = matches!(holder, Holder::Visitor(_));
+        let is_visitor = holder.is_visitor();
         Some(Self { name, is_visitor })
     }
 

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_pool::Reservation;
+use oprc_pool::{Pool, Reservation};
 use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use oprc_types::wire::{Event, EventPage, ReadEvents};
@@ -19,8 +19,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::partition_reader::{RESPONSE_MS, read_events, retry_pause};
-use crate::auth::Caller;
-use crate::limits::Resource;
+use crate::context::Context;
 use crate::state::GatewayState;
 
 /// This much of a replay's events does not count in the memory for replays. The limit on streams
@@ -46,11 +45,10 @@ impl Page {
         page: EventPage,
         is_wanted: impl Fn(&Event) -> bool,
         reservation: &mut ReplayMemory,
-        pool: &Resource,
     ) -> Self {
         let mut events = page.items;
         events.retain(is_wanted);
-        reservation.grow_to(events.iter().map(Event::encoded_len).sum(), pool);
+        reservation.grow_to(events.iter().map(Event::encoded_len).sum());
 
         let mut kept = Self {
             gap: page.gap,
@@ -81,31 +79,30 @@ impl Page {
     }
 }
 
-/// The memory of one replay. It only grows, so a replay that has waited for memory does not wait
-/// again for each page. It also covers the last event while the connection buffers that event.
-#[derive(Default)]
-struct ReplayMemory {
-    caller: Caller,
-    /// In KiB. `None` while the replay needs no more than [`UNCOUNTED_BYTES`].
-    counted: Option<Reservation>,
-}
+/// The memory of one replay, in KiB. It stays between pages, so a replay that has waited for memory
+/// does not wait again for each page. It also covers the last event while the connection buffers
+/// that event.
+struct ReplayMemory(Reservation);
 
 impl ReplayMemory {
     fn bytes(&self) -> usize {
-        UNCOUNTED_BYTES + self.counted.as_ref().map_or(0, Reservation::units) * KIB
+        UNCOUNTED_BYTES + self.0.units() * KIB
     }
 
     /// Returns whether the replay has `bytes` afterwards.
-    fn grow_to(&mut self, bytes: usize, pool: &Resource) -> bool {
+    fn grow_to(&mut self, bytes: usize) -> bool {
         let kib = bytes.saturating_sub(self.bytes()).div_ceil(KIB);
-        match &mut self.counted {
-            _ if kib == 0 => true,
-            Some(counted) => counted.grow(kib).is_ok(),
-            None => {
-                self.counted = pool.take(self.caller.consumer(), kib).ok();
-                self.counted.is_some()
-            }
+        self.0.grow(kib).is_ok()
+    }
+
+    /// Like [`Self::grow_to`], for a replay that has no events and waits if this fails. It then
+    /// returns all its memory, because replays could otherwise wait for each other.
+    fn grow_or_release(&mut self, bytes: usize, pool: &Pool) -> bool {
+        let has_grown = self.grow_to(bytes);
+        if !has_grown {
+            self.0 = pool.reservation(self.0.holder().clone());
         }
+        has_grown
     }
 }
 
@@ -116,11 +113,8 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    pub(super) fn new(caller: &Caller) -> Self {
-        let reservation = ReplayMemory {
-            caller: caller.clone(),
-            ..ReplayMemory::default()
-        };
+    pub(super) fn new(Context { state, caller, .. }: &Context) -> Self {
+        let reservation = ReplayMemory(state.limits.replay_memory.reservation(caller.consumer()));
         Self {
             reservation: Arc::new(reservation.into()),
         }
@@ -147,13 +141,16 @@ impl ReadAhead {
             let page = page.inspect_err(|error| {
                 tracing::debug!(partition = read.partition.0, problem = %error.problem(), "cannot replay events; trying again");
             });
-            let pool = &gateway.limits.replay_memory;
-            Some(Page::keep(page.ok()?, is_wanted, &mut reservation.lock(), pool))
+            Some(Page::keep(page.ok()?, is_wanted, &mut reservation.lock()))
         });
         let page = AbortOnDropHandle::new(task).await.ok()??;
 
-        let pool = &state.limits.replay_memory;
-        while !self.reservation.lock().grow_to(page.missing_bytes, pool) {
+        let pool = &state.limits.replay_memory.pool;
+        while !self
+            .reservation
+            .lock()
+            .grow_or_release(page.missing_bytes, pool)
+        {
             retry_pause().await;
         }
         Some(page)
@@ -162,10 +159,31 @@ impl ReadAhead {
 
 #[cfg(test)]
 mod tests {
+    use oprc_pool::Holder;
+
     use super::*;
 
+    fn replay(pool: &Pool) -> ReplayMemory {
+        ReplayMemory(pool.reservation(Holder::Trusted))
+    }
+
+    #[test]
+    fn replays_that_need_more_memory_do_not_wait_for_each_other() {
+        let pool = Pool::new(200);
+        let mut replays = [replay(&pool), replay(&pool)];
+        assert!(
+            replays
+                .iter_mut()
+                .all(|it| it.grow_to(UNCOUNTED_BYTES + 100 * KIB))
+        );
+        let grown = replays
+            .each_mut()
+            .map(|it| it.grow_or_release(UNCOUNTED_BYTES + 150 * KIB, &pool));
+        assert_eq!(grown, [false, true]);
+    }
+
     /// Keeps a page of the events 1 to 10, each with a little more than `kib`.
-    fn keep(kib: usize, reservation: &mut ReplayMemory, pool: &Resource) -> Page {
+    fn keep(kib: usize, reservation: &mut ReplayMemory) -> Page {
         let event = |seq| Event {
             seq,
             object: "o".repeat(kib * KIB),
@@ -176,7 +194,7 @@ mod tests {
             read_up_to: 12,
             ..EventPage::default()
         };
-        Page::keep(page, |event| event.seq != 2, reservation, pool)
+        Page::keep(page, |event| event.seq != 2, reservation)
     }
 
     fn numbers(mut page: Page) -> (Vec<u64>, u64) {
@@ -186,24 +204,24 @@ mod tests {
 
     #[test]
     fn replay_without_memory_keeps_the_start_of_a_page() {
-        let pool = Resource::new(200, "KiB");
-        let (mut first, mut second) = <(ReplayMemory, ReplayMemory)>::default();
+        let pool = Pool::new(200);
+        let (mut first, mut second) = (replay(&pool), replay(&pool));
         let whole = (vec![1, 3, 4, 5, 6, 7, 8, 9, 10], 12);
-        assert_eq!(numbers(keep(20, &mut first, &pool)), whole);
-        assert_eq!(numbers(keep(20, &mut second, &pool)), (vec![1, 3, 4], 4));
-        assert_eq!(numbers(keep(20, &mut first, &pool)), whole);
+        assert_eq!(numbers(keep(20, &mut first)), whole);
+        assert_eq!(numbers(keep(20, &mut second)), (vec![1, 3, 4], 4));
+        assert_eq!(numbers(keep(20, &mut first)), whole);
 
         drop(first);
-        assert_eq!(numbers(keep(20, &mut second, &pool)), whole);
+        assert_eq!(numbers(keep(20, &mut second)), whole);
     }
 
     #[test]
     fn large_event_is_kept_only_with_memory() {
-        let pool = Resource::new(100, "KiB");
-        let mut reservation = ReplayMemory::default();
-        let page = keep(100, &mut reservation, &pool);
-        assert!(reservation.grow_to(page.missing_bytes, &pool));
+        let pool = Pool::new(100);
+        let mut reservation = replay(&pool);
+        let page = keep(100, &mut reservation);
+        assert!(reservation.grow_to(page.missing_bytes));
         assert_eq!(numbers(page), (vec![], 0));
-        assert_eq!(numbers(keep(100, &mut reservation, &pool)), (vec![1], 2));
+        assert_eq!(numbers(keep(100, &mut reservation)), (vec![1], 2));
     }
 }

@@ -15,7 +15,7 @@ use super::hub::Hub;
 use super::item::{Commit, GapReason, Item};
 use super::partition_reader::retry_pause;
 use super::read_ahead::{Page, ReadAhead};
-use crate::auth::Caller;
+use crate::context::Context;
 use crate::state::GatewayState;
 
 /// The progress of a replay.
@@ -38,7 +38,7 @@ impl Replay {
         mut position: EventCursor,
         hub: &Hub,
         filter: &Filter,
-        caller: &Caller,
+        context: &Context,
     ) -> (Self, Option<Item>) {
         let target = filter.position(&hub.position());
         if position.class != target.class {
@@ -54,15 +54,15 @@ impl Replay {
         let is_incomplete = position.positions.len() > known;
         let gap =
             is_incomplete.then(|| filter.gap(&hub.key.class, &position, GapReason::UnknownId));
-        (Self::between(position, target, caller), gap)
+        (Self::between(position, target, context), gap)
     }
 
     /// A replay between two positions of the same partitions.
-    pub(super) fn between(position: EventCursor, target: EventCursor, caller: &Caller) -> Self {
+    pub(super) fn between(position: EventCursor, target: EventCursor, context: &Context) -> Self {
         Self {
             position,
             target,
-            read_ahead: ReadAhead::new(caller),
+            read_ahead: ReadAhead::new(context),
             page: None,
         }
     }

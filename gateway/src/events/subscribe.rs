@@ -31,7 +31,6 @@ use super::queue::Queue;
 use super::registry::{HubLease, Hubs};
 use super::replay::Replay;
 use super::subscription_request::SubscriptionRequest;
-use crate::auth::Caller;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::limits::StreamPermit;
@@ -82,7 +81,7 @@ pub(crate) async fn subscribe(
         _permit: permit,
     };
     let start = if let Some(start) = request.since.cursor(deployed.id, &partitions) {
-        subscriber.resume(start.clone(), &context.caller);
+        subscriber.resume(start.clone(), context);
         start
     } else {
         let has_tasks = deployed
@@ -171,8 +170,8 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    fn resume(&mut self, start: EventCursor, caller: &Caller) {
-        let (replay, gap) = Replay::new(start, &self.lease.hub, &self.queue.filter, caller);
+    fn resume(&mut self, start: EventCursor, context: &Context) {
+        let (replay, gap) = Replay::new(start, &self.lease.hub, &self.queue.filter, context);
         self.phase = Phase::Approaching(replay);
         self.ready_items.extend(gap);
     }
@@ -189,7 +188,7 @@ impl Subscriber {
                 let earlier =
                     EarlierOutput::find(context, hub, object, *partition, &joined).await?;
                 let start = earlier.start(&joined);
-                let replay = Replay::between(start.clone(), joined, &context.caller);
+                let replay = Replay::between(start.clone(), joined, context);
                 self.phase = Phase::Joined(replay);
                 self.earlier_output = Some(earlier);
                 Ok(start)

@@ -48,8 +48,8 @@ struct RecentRequests {
 pub(super) struct ClassLimiter {
     pub(super) limits: RateLimits,
     name: String,
-    /// Its size is the limit `concurrency`, or the ceiling: the calls in progress that the hosts
-    /// can still serve.
+    /// Its size is the limit `concurrency`. Its ceiling is the number of calls in progress that the
+    /// hosts can still serve.
     calls: Resource,
     rates: Option<ClassRates>,
     /// When the ceiling was set. `None` while the class has none.
@@ -188,7 +188,7 @@ impl ClassLimiter {
         let ceiling = (self.calls.in_use() * 3 / 4).max(CEILING_MIN);
         let is_due = since.is_none_or(|since| since.elapsed() >= CEILING_STEP_TIME);
         if is_due && ceiling < self.limits.concurrency as usize {
-            self.calls.pool.resize(ceiling);
+            self.calls.pool.set_ceiling(Some(ceiling));
             *since = Some(Instant::now());
         }
     }
@@ -196,7 +196,7 @@ impl ClassLimiter {
     fn lift_old_ceiling(&self) {
         let mut since = self.ceiling_since.lock();
         if since.take_if(|it| it.elapsed() >= CEILING_TIME).is_some() {
-            self.calls.pool.resize(self.limits.concurrency as usize);
+            self.calls.pool.set_ceiling(None);
         }
     }
 

@@ -177,7 +177,7 @@ impl Limits {
     /// `overloaded`.
     pub(crate) fn admit_body(&self, caller: &Caller, bytes: usize) -> Result<Reservation> {
         let consumer = caller.consumer().filter(|_| caller.is_end_user(None));
-        let mut memory = self.body_memory.take(consumer, 0)?;
+        let mut memory = self.body_memory.reservation(consumer);
         self.body_memory.grow(&mut memory, bytes / KIB)?;
         Ok(memory)
     }
@@ -371,12 +371,12 @@ mod tests {
             let admitted = limits.admit_call("Busy", RateLimits::default(), consumer);
             admitted.now_or_never().map(Result::unwrap)
         };
-        let mut hers: Vec<_> = std::iter::from_fn(|| admit("jwt:eve")).collect();
-        assert_eq!(hers.len(), 103);
+        let mut hers: Vec<_> = (0..60).map_while(|_| admit("jwt:eve")).collect();
         limits.note_shed(&"Busy".parse().unwrap());
+        assert!(hers.len() == 60 && admit("jwt:bob").is_some());
 
-        hers.truncate(8);
-        assert!(admit("jwt:eve").is_none() && admit("jwt:bob").is_some());
+        hers.truncate(7);
+        assert!(admit("jwt:eve").is_none());
         tokio::time::advance(std::time::Duration::from_secs(1)).await;
         assert!(admit("jwt:eve").is_some());
     }

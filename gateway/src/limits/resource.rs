@@ -24,13 +24,18 @@ impl Resource {
         }
     }
 
-    /// Takes `units` within the quota of `consumer`. Without a consumer, no quota applies.
+    /// Creates a reservation without units. Without a consumer, no quota applies to it.
+    pub(crate) fn reservation(&self, consumer: Option<Consumer<'_>>) -> Reservation {
+        self.pool
+            .reservation(consumer.map_or(Holder::Trusted, Holder::from))
+    }
+
+    /// Takes `units` within the quota of `consumer`.
     ///
     /// # Errors
     /// `overloaded`.
     pub(crate) fn take(&self, consumer: Option<Consumer<'_>>, units: usize) -> Result<Reservation> {
-        let holder = consumer.map_or(Holder::Trusted, Holder::from);
-        let mut reservation = self.pool.reservation(holder);
+        let mut reservation = self.reservation(consumer);
         let grown = reservation.grow(units);
         grown.map_err(|reached| self.reject(&reached))?;
         Ok(reservation)
@@ -112,7 +117,7 @@ mod tests {
     fn only_one_request_of_a_user_exceeds_her_quota() {
         let bodies = Resource::new(100, "units");
         let request = |name, steps: &[usize]| {
-            let mut reservation = bodies.take(Some(consumer(name)), 0)?;
+            let mut reservation = bodies.reservation(Some(consumer(name)));
             let mut grow = |units: &usize| bodies.grow(&mut reservation, *units);
             steps.iter().try_for_each(&mut grow).map(|()| reservation)
         };
@@ -123,6 +128,19 @@ mod tests {
         drop(large);
         assert!(request("10.0.0.1", &[11]).is_err() && request("jwt:eve", &[76]).is_err());
         assert_eq!((bodies.in_use(), bodies.rejected.get()), (0, 3));
+    }
+
+    #[test]
+    fn consumer_that_fills_a_small_pool_waits_behind_its_own_request() {
+        for (size, name) in [(1, "jwt:eve"), (2, "10.0.0.1")] {
+            let calls = Resource::new(size, "units");
+            let wait = || Box::pin(calls.wait(Some(consumer(name))));
+            let first = wait().now_or_never().unwrap().unwrap();
+            let mut second = wait();
+            assert!((&mut second).now_or_never().is_none());
+            drop(first);
+            assert!(second.now_or_never().unwrap().is_ok());
+        }
     }
 
     #[test]

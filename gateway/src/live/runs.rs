@@ -50,7 +50,7 @@ const OUTAGE_MIN: Duration = Duration::from_secs(10);
 /// not delay the subscribers of others. It still counts for its own user.
 const QUEUE_PERMIT_TIME_MAX: Duration = Duration::from_millis(250);
 
-/// A shared run waits for the shares of at most this many of its subscribers.
+/// A shared run waits for the quotas of at most this many of its subscribers.
 const PAYERS_MAX: usize = 8;
 
 /// From one run to the next, so that the commits of a busy object share runs.
@@ -313,7 +313,7 @@ impl Runs {
         let subject = format!("{}/{subject}", u8::from(part == Part::Shared));
         let callers = payers.iter().chain([&self.context.caller]);
         let consumers: Vec<_> = callers.filter_map(Caller::consumer).collect();
-        let (slot, _shares) = queue.take_turn(&consumers, &subject).await;
+        let (slot, _quotas) = queue.take_turn(&consumers, &subject).await;
 
         let mut call = Box::pin(async {
             self.renew_watch().await?;
@@ -328,7 +328,7 @@ impl Runs {
     }
 
     /// Up to [`PAYERS_MAX`] of the users and visitors that a shared run serves. Empty if the run
-    /// also serves a key, which has no share.
+    /// also serves a key, which has no quota.
     fn payers(&self) -> Vec<Caller> {
         let payers = self.payers.lock();
         if payers.contains_key("") {

@@ -330,10 +330,11 @@ async fn read_short<T: QueryResult>(
 ) -> Option<Result<Option<T>, OdgmError>> {
     let read = pin!(T::read(reader, query));
     let mut read = pin!(reader.if_short(query, read));
+    let queue = turns.classes.runtime.fair_queue();
     if let Poll::Ready(found) = futures::poll!(read.as_mut()) {
+        queue.note_client();
         return found;
     }
-    let queue = turns.classes.runtime.fair_queue();
     queue.flow(class, Work::Queries).run(read).await
 }
 

@@ -102,6 +102,7 @@ pub(crate) async fn object_snapshot(
     object: &str,
     options: ReadOptions,
 ) -> Result<ObjectSnapshot, Problem> {
+    turns.classes.runtime.fair_queue().note_client();
     let object = ObjectId::parse(object)?;
     let name = known_class(turns, class, options.revision, options.deadline).await?;
     let location = turns.locator.locate(&name, &object)?;

@@ -25,6 +25,7 @@ pub(crate) async fn write_object(
     write: WriteObject,
     deadline: Instant,
 ) -> Result<Written, Problem> {
+    turns.classes.runtime.fair_queue().note_client();
     let run = Box::pin(async {
         let object = ObjectId::parse(&write.object)?;
         check_fields(&write.fields)?;

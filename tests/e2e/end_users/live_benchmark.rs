@@ -134,7 +134,7 @@ async fn measure(load: Load) {
 async fn start(load: Load) -> (App, Class) {
     raise_file_limit();
     let server = Server::prepare(Kind::Embedded);
-    server.tune("max-streams", "12000");
+    server.tune("max-streams", "16000");
     let app = App::launch(server, &[]).await;
     let component = std::env::var("OPRC_BENCH_COMPONENT").map_or_else(
         |_| guests::private_room(),

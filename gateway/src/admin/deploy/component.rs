@@ -45,7 +45,7 @@ impl Component {
         let mut pieces = pin!(pieces);
         let mut content = Vec::new();
         let mut hash = Sha256::new();
-        let mut permit = memory.take(None, 0)?;
+        let mut permit = memory.reservation(None);
         loop {
             let next = timeout(pause_max, pieces.next()).await;
             let Some(piece) = next.map_err(|_| timed_out())?.transpose()? else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_pool::{Holder, Reservation};
+use oprc_pool::Reservation;
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{HttpResponse, Operation, ReadResponse, ResponseRest};
@@ -113,7 +113,7 @@ impl HandlerGuard {
 impl Drop for HandlerGuard {
     fn drop(&mut self) {
         // without a runtime, the process is ending
-        let Some(share) = self.share.take().filter(|_| Handle::try_current().is_ok()) else {
+        let Some(mut share) = self.share.take().filter(|_| Handle::try_current().is_ok()) else {
             return;
         };
         let context = self.context.until(
@@ -132,8 +132,9 @@ impl Drop for HandlerGuard {
                 drop(send(&context, rest, notice).await);
                 drop((slot, share));
             });
-        } else if *share.holder() != Holder::Trusted {
+        } else if share.holder().is_end_user() {
             // No host has answered, so the end is unknown.
+            share.release_to_others();
             let state = &self.context.state;
             let class = state.catalog().class(self.class.as_str()).cloned();
             let wall_ms = class.map_or(0, |class| class.settings.limits.wall_ms);

@@ -136,8 +136,8 @@ impl FairQueue {
         }))
     }
 
-    /// Notes that a client waits for a call, so that messages and queries queue.
-    pub(crate) fn note_client(&self) {
+    /// Notes that a client waits for a call, a read or a write, so that messages and queries queue.
+    pub fn note_client(&self) {
         // Most calls only read the flag, so its cache line stays shared among the processors.
         if !self.0.has_client.load(Ordering::Relaxed) {
             self.0.has_client.store(true, Ordering::Relaxed);

@@ -113,7 +113,7 @@ codes! {
     Yield = 28, "yield", 503, 14, "another turn goes first";
     /// The host has too little disk space for new data, or the class has reached its storage quota.
     /// The host accepts only deletions.
-    DiskFull = 32, "disk-full", 507, 8, "the disk is full";
+    DiskFull = 32, "disk-full", 507, 8, "the disk or the storage quota of the class is full";
     /// An administrator has made the class read-only, or has quarantined the method.
     Suspended = 33, "suspended", 503, 14, "suspended by an administrator";
     /// The function is external, and no worker serves it.

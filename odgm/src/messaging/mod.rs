@@ -25,5 +25,5 @@ mod reads;
 mod stopped_work;
 
 pub use self::apply::*;
-pub(crate) use self::queue_depths::{QueueDepths, next_message_age};
+pub(crate) use self::queue_depths::{QueueDepths, next_message_ages};
 pub use self::reads::{Messages, NamedTimer, ReadyEntry, ReadyMessage};

@@ -1,7 +1,10 @@
 //! How many messages a partition stores, for metrics. Records are counted when asked for, up to a
 //! bound; no counter is kept.
 
+use std::collections::BTreeMap;
+
 use oprc_types::limits::MIB;
+use prost::Message as _;
 
 use super::apply::NEVER_MS;
 use super::reads::Messages;
@@ -14,15 +17,19 @@ use crate::storage::scan::{Records, decode};
 /// Size after which a count of one kind ends. The database reads the values too, and one can have
 /// 16 MiB.
 const COUNTED_BYTES_MAX: usize = 8 * MIB;
+/// The queues whose first messages [`next_message_ages`] reads.
+const AGED_QUEUES_MAX: usize = 256;
 /// Running tasks and waiting workflows after which the count of the inbox ends.
 const SKIPPED_JOBS_MAX: usize = 10_000;
 
-/// The class that receives the next message of a partition, and how long that message has waited,
-/// in milliseconds. `None` if no message is due, apart from those of running tasks.
-pub(crate) fn next_message_age(
+/// For each class that receives one of the next messages of a partition, returns how long its
+/// oldest message has waited, in milliseconds. The messages of running tasks do not count.
+pub(crate) fn next_message_ages(
     stored: Messages<'_>,
     now_ms: u64,
-) -> Result<Option<(String, u64)>, OdgmError> {
+) -> Result<BTreeMap<String, u64>, OdgmError> {
+    let mut ages = BTreeMap::new();
+    let (mut queues, mut bytes) = (0, 0);
     let end = keys::READY_MESSAGE.number(now_ms);
     let due = stored.range(keys::READY_MESSAGE.0, &end).uncached();
     let due = due.map(|key, value| Ok((keys::parse_at(key)?, decode::<ReadyRecord>(value)?)));
@@ -46,9 +53,15 @@ pub(crate) fn next_message_age(
         } else {
             message.sent_ms
         };
-        return Ok(Some((message.class, now_ms.saturating_sub(since_ms))));
+        queues += 1;
+        bytes += message.encoded_len();
+        let age_ms = ages.entry(message.class).or_default();
+        *age_ms = now_ms.saturating_sub(since_ms).max(*age_ms);
+        if queues >= AGED_QUEUES_MAX || bytes >= COUNTED_BYTES_MAX {
+            break;
+        }
     }
-    Ok(None)
+    Ok(ages)
 }
 
 /// Numbers of stored messages.
@@ -221,19 +234,19 @@ mod tests {
     fn age_of_the_next_message_includes_its_time_in_the_queue() {
         let dir = TestDataDir::new();
         let state = dir.state(PARTITION);
-        let age = |now_ms| next_message_age(Messages(&state), now_ms).unwrap();
+        let age = |now_ms| Vec::from_iter(next_message_ages(Messages(&state), now_ms).unwrap());
         let class = outgoing(PARTITION, "r", 0).message.class;
         message_entry(&state, 1, 1_000, |messages| {
             send(messages, ClassId(1), &outgoing(PARTITION, "later", 900_000)).unwrap();
         });
-        assert_eq!(age(2_000), None);
+        assert_eq!(age(2_000), []);
 
         message_entry(&state, 2, 2_000, |messages| {
             for _ in 0..2 {
                 send(messages, ClassId(1), &outgoing(PARTITION, "r", 0)).unwrap();
             }
         });
-        assert_eq!(age(5_000), Some((class.clone(), 3_000)));
+        assert_eq!(age(5_000), [(class.clone(), 3_000)]);
 
         let ready = Messages(&state).ready_entries(ReadyKey::default()..ReadyKey::END, 1);
         let settlement = SettleMessage {
@@ -244,7 +257,16 @@ mod tests {
         message_entry(&state, 3, 70_000, |messages| {
             settle(messages, &settlement).unwrap();
         });
-        assert_eq!(age(72_000), Some((class, 70_000)));
+        assert_eq!(age(72_000), [(class.clone(), 70_000)]);
+
+        // The queue of another class is behind that queue.
+        message_entry(&state, 4, 71_000, |messages| {
+            let mut other = outgoing(PARTITION, "s", 0);
+            other.message.class = "Zone".into();
+            send(messages, ClassId(2), &other).unwrap();
+        });
+        let ages = BTreeMap::from([(class, 70_000), ("Zone".into(), 1_000)]);
+        assert_eq!(age(72_000), Vec::from_iter(ages));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use oprc_types::version::Feature;
 use oprc_types::wire::{ClassStorage, OldBacklog, StorageStatus};
 
-use crate::messaging::next_message_age;
+use crate::messaging::next_message_ages;
 use crate::node::Odgm;
 use crate::partition::admission::class_storage;
 
@@ -23,14 +23,14 @@ impl Odgm {
         })
     }
 
-    /// Checks the next message of each partition that this host leads.
+    /// Checks the next messages of each partition that this host leads.
     fn old_backlogs(&self) -> Vec<OldBacklog> {
         let mut partitions = self.partitions();
         partitions.retain(|it| it.leader_term().is_ok() && it.state().usage().total().backlog > 0);
         partitions
             .iter()
             // If the database cannot be read, the health of the host shows it.
-            .filter_map(|it| next_message_age(it.messages(), it.now_ms()).ok().flatten())
+            .flat_map(|it| next_message_ages(it.messages(), it.now_ms()).unwrap_or_default())
             .filter(|(_, age_ms)| *age_ms >= OLD_BACKLOG_MS)
             .map(|(class, age_ms)| OldBacklog { class, age_ms })
             .collect()

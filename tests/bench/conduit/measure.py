@@ -5,7 +5,6 @@
 SERVER and PID are the URL and the process of oprc. One client sends the requests one after another.
 """
 
-import ctypes
 import json
 import sys
 import time
@@ -16,12 +15,10 @@ from statistics import median
 from typing import Any
 
 from data import ARTICLES_PER_USER, FOLLOWED_BY_READER, READERS, TAGS, slug_of, token_of
+from meter import processor_seconds, wait_until_idle
 from postgres import Postgres
 
 BASE = "/api/v1/classes/Conduit/http/api"
-# A server is idle if it uses less than this part of a processor.
-IDLE = 0.05
-IDLE_SECONDS_MAX = 60
 
 Request = Callable[[], Any]
 
@@ -69,24 +66,6 @@ def requests(users: int, ours: Conduit, sql: Postgres) -> dict[str, list[tuple[R
         "one article": [(get(f"/articles/{slug}"), partial(sql.article, slug)) for slug in slugs],
         "popular tags": [(get("/tags"), sql.tags)],
     }
-
-
-def processor_seconds(pid: int) -> float:
-    """Returns the time that all threads of a process have used, in user and kernel mode."""
-    clock = ctypes.c_int()
-    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
-        sys.exit(f"error: process {pid} has ended")
-    return time.clock_gettime(clock.value)
-
-
-def wait_until_idle(pid: int) -> None:
-    """Keeps the work that follows an import, such as compactions, out of the measurement."""
-    for _ in range(IDLE_SECONDS_MAX):
-        before = processor_seconds(pid)
-        time.sleep(1)
-        if processor_seconds(pid) - before < IDLE:
-            return
-    print("warning: oprc is still busy, which adds to its times", file=sys.stderr)
 
 
 def milliseconds_each(variants: list[Request], pid: int, seconds: float) -> float:

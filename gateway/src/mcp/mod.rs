@@ -3,9 +3,10 @@
 //!
 //! The route passes the same layers as every other, and a tool runs as the same request as a call
 //! over REST. The crate `rmcp` speaks the protocol, without sessions: each request gets a new
-//! server, so that any gateway can answer it.
+//! server, so that any gateway can answer it. Only a [`plain_call`] is answered without a server.
 
 mod exact_json;
+mod plain_call;
 mod results;
 pub(crate) mod server;
 pub(crate) mod sign_in;

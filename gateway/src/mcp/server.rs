@@ -9,7 +9,7 @@ use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_telemetry::trace::Span;
-use oprc_types::catalog::{Class, McpTools};
+use oprc_types::catalog::{Class, McpTools, Method};
 use oprc_types::error::{Code, excerpt};
 use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
@@ -28,6 +28,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use super::exact_json;
+use super::plain_call::{PlainCall, take_arguments};
 use super::results::{failure, protocol_error};
 use super::tasks::TaskId;
 use super::tool_call::ToolCall;
@@ -40,6 +41,16 @@ use crate::operations::guest_headers::guest_headers;
 
 /// Maximum size of a message. It is less than for REST, because the gateway parses all of it.
 pub(crate) const BODY_BYTES_MAX: usize = MIB;
+
+pub(super) const SERVER_ROUTE: &str = "/api/v1/classes/{class}/mcp";
+
+/// The route of [`serve`], if `path` matches it.
+pub(crate) fn route_of(path: &str) -> Option<&'static str> {
+    let class = path
+        .strip_prefix("/api/v1/classes/")?
+        .strip_suffix("/mcp")?;
+    (!class.is_empty() && !class.contains('/')).then_some(SERVER_ROUTE)
+}
 
 /// Send a message of the Model Context Protocol
 ///
@@ -56,8 +67,18 @@ pub(crate) async fn serve(
     parts: Parts,
     body: Bytes,
 ) -> Result<Response> {
+    serve_message(&context, name, parts, body).await
+}
+
+/// Answers a message for the class `name`, whose request has passed the layers.
+pub(crate) async fn serve_message(
+    context: &Context,
+    name: ClassName,
+    parts: Parts,
+    body: Bytes,
+) -> Result<Response> {
     let (_, class) = context.find_class(&name).await?;
-    let mcp = class.settings.mcp.clone().ok_or_else(|| {
+    let mcp = class.settings.mcp.as_ref().ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("class {name} has no tools"))
             .hint("add [class.mcp] to the manifest")
     })?;
@@ -69,17 +90,38 @@ pub(crate) async fn serve(
             return Ok((StatusCode::BAD_REQUEST, Json(response)).into_response());
         }
     };
-    // Not the original text, in which a repeated member could hide what the parser rejects.
-    let body = Body::from(message.to_string());
+    let headers = guest_headers(&parts.headers)?;
+    if let Some(plain) = PlainCall::recognise(&parts.headers, &message)
+        && let Some(method) = listed_method(&class, mcp, &plain.name)
+    {
+        let call = ToolCall {
+            context,
+            class: &class,
+            target: mcp.object(),
+            method,
+            headers: &headers,
+            client_has_tasks: plain.client_has_tasks,
+        };
+        let response = call.run(take_arguments(message)).await;
+        return Ok(plain.respond(response.unwrap_or_else(|error| refusal(error, method))));
+    }
+
     let server = ClassServer {
-        context,
+        context: context.clone(),
         name,
+        mcp: Arc::new(mcp.clone()),
         class,
-        mcp: Arc::new(mcp),
-        headers: guest_headers(&parts.headers)?,
+        headers,
         message: Arc::new(message),
         span: Span::current(),
     };
+    Ok(Box::pin(serve_with_library(server, parts)).await)
+}
+
+/// Lets `rmcp` check and answer the message of `server`.
+async fn serve_with_library(server: ClassServer, parts: Parts) -> Response {
+    // Not the original text, in which a repeated member could hide what the parser rejects.
+    let body = Body::from(server.message.to_string());
     let config = StreamableHttpServerConfig::default()
         .with_legacy_session_mode(false)
         .with_json_response(true)
@@ -88,7 +130,18 @@ pub(crate) async fn serve(
     let sessions = Arc::new(NeverSessionManager::default());
     let service = StreamableHttpService::new(move || Ok(server.clone()), sessions, config);
     let request = Request::from_parts(parts, body);
-    Ok(Box::pin(service.handle(request)).await.map(Body::new))
+    service.handle(request).await.map(Body::new)
+}
+
+/// The method of the tool with this name, in any spelling.
+fn listed_method<'c>(class: &'c Class, mcp: &McpTools, name: &str) -> Option<&'c Method> {
+    let method = class.method_like(name);
+    method.filter(|method| mcp.tools.contains(&method.name))
+}
+
+/// The result of a call that has failed in the gateway.
+fn refusal(error: ApiError, method: &Method) -> CallToolResponse {
+    failure(&error.on("call tool", &method.name), None).into()
 }
 
 /// The server for one message.
@@ -159,8 +212,7 @@ impl ServerHandler for ClassServer {
         params: CallToolRequestParams,
         request: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
-        let method = self.class.method_like(&params.name);
-        let Some(method) = method.filter(|method| self.mcp.tools.contains(&method.name)) else {
+        let Some(method) = listed_method(&self.class, &self.mcp, &params.name) else {
             let detail = format!(
                 "class {} has no tool {:?}; see tools/list",
                 self.name,
@@ -181,8 +233,7 @@ impl ServerHandler for ClassServer {
         let arguments = self.message["params"]["arguments"].as_object();
         let run = Box::pin(call.run(arguments.cloned().unwrap_or_default()));
         let response = self.within_request(&request, run).await;
-        Ok(response
-            .unwrap_or_else(|error| failure(&error.on("call tool", &method.name), None).into()))
+        Ok(response.unwrap_or_else(|error| refusal(error, method)))
     }
 
     async fn get_task(

@@ -242,6 +242,77 @@ async fn call_with_a_key_takes_effect_once_and_errors_are_results(server: Server
     assert_eq!(class.object("ann").fields().await["balance"], 15);
 }
 
+/// The gateway answers plain calls itself. A weight in `Accept` changes nothing in the protocol, but
+/// sends the same message through the library.
+async fn plain_calls_get_the_same_responses_as_others(server: Server) {
+    let manifest = format!("{ACCOUNT}\nmcp.object = 'argument'");
+    let class = Class::deploy(&server, "Account", guests::account(), &manifest).await;
+    let meta = |revision: &str, capabilities: Value| {
+        json!({
+            "io.modelcontextprotocol/protocolVersion": revision,
+            "io.modelcontextprotocol/clientCapabilities": capabilities,
+        })
+    };
+    let changes = [
+        ("/id", json!(-1)),
+        ("/id", json!("text")),
+        ("/id", json!(1.5)),
+        ("/id", json!(u64::MAX)),
+        ("/id", Value::Null),
+        ("/jsonrpc", json!("1.0")),
+        ("/params/name", json!("unlisted")),
+        ("/params/arguments", json!({})),
+        ("/params/arguments", json!([])),
+        ("/params/arguments", Value::Null),
+        ("/params/_meta", json!(7)),
+        ("/params/_meta", json!({ "progressToken": 1 })),
+        ("/params/_meta", meta("2026-07-28", json!(7))),
+        ("/params/_meta", meta("2025-11-25", json!({}))),
+        ("/params/_meta", meta("2099-01-01", json!({}))),
+    ];
+    let newer = ("mcp-protocol-version", "2026-07-28");
+    let older = ("mcp-protocol-version", "2025-11-25");
+    let method = ("mcp-method", "tools/call");
+    let header_sets: [&[(&str, &str)]; 8] = [
+        &[],
+        &[older],
+        &[older, older],
+        &[("mcp-protocol-version", "2020-01-01")],
+        &[newer, method, ("mcp-name", "balance")],
+        &[newer, method, ("mcp-name", "deposit")],
+        &[newer, ("mcp-method", "ping"), ("mcp-name", "balance")],
+        &[newer],
+    ];
+
+    let mut successes = 0;
+    for usual_meta in [json!({}), meta("2026-07-28", json!({}))] {
+        for (pointer, value) in &changes {
+            let params = json!({ "name": "balance", "arguments": { "object_id": "ann" }, "_meta": usual_meta });
+            let mut message =
+                json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+            *message.pointer_mut(pointer).unwrap() = value.clone();
+            for headers in header_sets {
+                let mut responses = Vec::new();
+                for weight in ["", ";q=1"] {
+                    let call = class.http.post(format!("{}/mcp", class.path()));
+                    let mut call = call.header(
+                        "accept",
+                        format!("application/json, text/event-stream{weight}"),
+                    );
+                    for (name, value) in headers {
+                        call = call.header(name, value);
+                    }
+                    let reply = call.json(&message).send().await;
+                    responses.push((reply.status, String::from_utf8(reply.body.into()).unwrap()));
+                }
+                assert_eq!(responses[0], responses[1], "{message} {headers:?}");
+                successes += usize::from(responses[0].1.contains("structuredContent"));
+            }
+        }
+    }
+    assert!(successes >= 10, "{successes}");
+}
+
 async fn callers_have_their_own_objects_and_the_rules_of_rest(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
@@ -373,6 +444,7 @@ embedded!(
     both_revisions_describe_the_listed_methods,
     values_match_their_schemas_and_stay_exact,
     call_with_a_key_takes_effect_once_and_errors_are_results,
+    plain_calls_get_the_same_responses_as_others,
     callers_have_their_own_objects_and_the_rules_of_rest,
     workflow_is_a_task_of_its_caller_or_is_polled_by_its_key
 );

@@ -24,8 +24,16 @@ pub(super) async fn check_message(request: Request, next: Next) -> Result<Respon
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
     let body = body.map_err(|error| ApiError::invalid(error.to_string()))?;
-    check(&body).map_err(|error| error.execution(Execution::NotRun))?;
+    check_body(&body)?;
     Ok(next.run(Request::from_parts(parts, body.into())).await)
+}
+
+/// Checks the body of a request that is one message.
+///
+/// # Errors
+/// `invalid`, `payload-too-large`.
+pub(super) fn check_body(body: &[u8]) -> Result<()> {
+    check(body).map_err(|error| error.execution(Execution::NotRun))
 }
 
 /// A message follows a byte for its compression and four for its length. tonic rejects a compressed

@@ -20,5 +20,5 @@ mod services;
 mod status;
 
 pub(crate) use self::request_parsing::{deadline, is_grpc};
-pub(crate) use self::services::{operations, router};
+pub(crate) use self::services::{operations, route_of_call, router, serve_call};
 pub(crate) use self::status::{status_code, status_name, status_of};

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use axum::middleware::{from_fn, map_request_with_state, map_response_with_state};
 use axum::response::Response;
 use futures::{StreamExt as _, stream};
-use http_body_util::{BodyStream, StreamBody};
+use http_body_util::{BodyStream, Full, StreamBody};
 use hyper::body::Frame;
 use oprc_types::limits::{KIB, REQUEST_BYTES_MAX};
 use tokio::time::sleep;
@@ -19,16 +20,19 @@ use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, health_reporter};
 use tonic_reflection::server::{Builder, Error};
+use tower::ServiceExt as _;
 
 use super::events::Events;
 use super::invocations::Invocations;
-use super::message_check::check_message;
+use super::message_check::{check_body, check_message};
 use super::objects::Objects;
 use super::pb::DESCRIPTORS;
 use super::pb::event_service_server::{EventServiceServer, SERVICE_NAME as EVENTS};
 use super::pb::invocation_service_server::{InvocationServiceServer, SERVICE_NAME as INVOCATIONS};
 use super::pb::object_service_server::{ObjectServiceServer, SERVICE_NAME as OBJECTS};
 use super::status::status_code;
+use crate::context::Context;
+use crate::error::ApiError;
 use crate::events::Hubs;
 use crate::http::operation::{Operation, Scope};
 use crate::limits::Load::{self, Call, Probe, Stream};
@@ -120,7 +124,7 @@ pub(crate) fn router(state: &Arc<GatewayState>, hubs: &Arc<Hubs>) -> Router {
         .into_axum_router();
     let services =
         Routes::from(health.route_layer(map_response_with_state(state.clone(), end_response)))
-            .add_service(InvocationServiceServer::new(Invocations).max_decoding_message_size(LARGE))
+            .add_service(invocations())
             .add_service(ObjectServiceServer::new(Objects).max_decoding_message_size(LARGE))
             .add_service(EventServiceServer::new(Events(hubs.clone())));
     let services = services
@@ -134,6 +138,32 @@ pub(crate) fn router(state: &Arc<GatewayState>, hubs: &Arc<Hubs>) -> Router {
             services
         }
     }
+}
+
+/// The route of `Invoke`, if that is `path`.
+pub(crate) fn route_of_call(path: &str) -> Option<&'static str> {
+    const INVOKE: &str = "/oprc.v1.InvocationService/Invoke";
+    (path == INVOKE).then_some(INVOKE)
+}
+
+/// Serves a request for [`route_of_call`] that has passed the layers, without the router.
+///
+/// # Errors
+/// Those of [`check_body`].
+pub(crate) async fn serve_call(
+    context: &Context,
+    mut parts: Parts,
+    body: Bytes,
+) -> Result<Response, ApiError> {
+    check_body(&body)?;
+    parts.extensions.insert(context.clone());
+    let request = Request::from_parts(parts, Full::new(body));
+    let Ok(response) = invocations().oneshot(request).await;
+    Ok(response.map(Body::new))
+}
+
+fn invocations() -> InvocationServiceServer<Invocations> {
+    InvocationServiceServer::new(Invocations).max_decoding_message_size(LARGE)
 }
 
 fn reflection() -> Result<Router, Error> {

@@ -38,7 +38,7 @@ use crate::http::class_path::OnSite;
 use crate::http::operation::{Operation, Operations};
 use crate::http::read_to_end;
 use crate::limits::Load;
-use crate::mcp::sign_in;
+use crate::mcp::{self, sign_in};
 use crate::rest::calls::invoke;
 use crate::state::GatewayState;
 
@@ -58,8 +58,18 @@ pub(crate) struct Destination<'a> {
     is_public_path: bool,
     /// It is a public path of a site. The class decides which pages may use it, not the gateway.
     is_open_to_pages: bool,
-    /// The handler that the router has chosen. `None` for a plain call.
-    next: Option<Next>,
+    handler: Handler,
+}
+
+/// What answers a request that has passed the layers.
+#[derive(Clone)]
+enum Handler {
+    /// The handler that the router has chosen.
+    Routed(Next),
+    /// The others answer a plain call in their protocol.
+    Rest,
+    Grpc,
+    Mcp,
 }
 
 impl Layers {
@@ -87,26 +97,33 @@ impl Layers {
             is_public_path,
             operation: found.ok_or_else(|| no_operation(&layers.operations, &request)),
             addresses: request.extensions().get().copied(),
-            next: Some(next),
+            handler: Handler::Routed(next),
         };
         layers.serve(to, request).await
     }
 
-    /// Recognises a POST to a method or function that has no query. Most requests are such calls,
-    /// and the router and its extractors would copy their names and headers, and box them several
-    /// times.
+    /// Recognises a POST without a query to a method, a function or the tools of a class. Most
+    /// requests are such calls, and the router and its extractors would copy their names and
+    /// headers, and box them several times.
     pub(crate) fn plain_call(&self, request: &Request, ends: Addresses) -> Option<Destination<'_>> {
         let uri = request.uri();
-        if request.method() != Method::POST || uri.query().is_some() || grpc::is_grpc(request) {
+        if request.method() != Method::POST || uri.query().is_some() {
             return None;
         }
-        let route = invoke::route_of(uri.path())?;
+        let path = uri.path();
+        let (route, handler) = if grpc::is_grpc(request) {
+            (grpc::route_of_call(path)?, Handler::Grpc)
+        } else if let Some(route) = invoke::route_of(path) {
+            (route, Handler::Rest)
+        } else {
+            (mcp::server::route_of(path)?, Handler::Mcp)
+        };
         Some(Destination {
             operation: Ok(self.operations.post(route)?),
             addresses: Some(ends),
             is_public_path: false,
             is_open_to_pages: false,
-            next: None,
+            handler,
         })
     }
 
@@ -165,12 +182,13 @@ impl Layers {
                     &self.state.config,
                     operation,
                     &parts,
+                    to.addresses,
                     error,
                 ));
             }
         };
         let response = match operation.authorize(&context.caller, uri.path()) {
-            Ok(()) => admit(operation, &context, parts, body, to.next).await,
+            Ok(()) => admit(operation, &context, parts, body, to.handler).await,
             Err(error) => Err(error),
         };
         let mut response = response.into_response();
@@ -193,7 +211,7 @@ async fn admit(
     context: &Context,
     mut parts: Parts,
     mut body: Body,
-    next: Option<Next>,
+    handler: Handler,
 ) -> Result<Response> {
     check_form(operation, &parts)?;
     let limits = &context.state.limits;
@@ -212,8 +230,15 @@ async fn admit(
         // The handler reads the body, and applies the limits of the gateway when it has it.
         parts.extensions.insert(slot.clone());
     }
-    let Some(next) = next else {
-        return invoke::serve(context, &parts, bytes, None).await;
+    // Boxed, so that the future of a call over REST stays small.
+    let next = match handler {
+        Handler::Rest => return invoke::serve(context, &parts, bytes, None).await,
+        Handler::Grpc => return Box::pin(grpc::serve_call(context, parts, bytes)).await,
+        Handler::Mcp => {
+            let class = operation.class(parts.uri.path())?;
+            return Box::pin(mcp::server::serve_message(context, class, parts, bytes)).await;
+        }
+        Handler::Routed(next) => next,
     };
     parts.extensions.insert(context.clone());
     let body = if bytes.is_empty() { body } else { bytes.into() };

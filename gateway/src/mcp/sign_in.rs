@@ -12,6 +12,7 @@ use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use serde_json::json;
 
+use super::server::SERVER_ROUTE;
 use crate::config::GatewayConfig;
 use crate::context::{Addresses, Context};
 use crate::error::{ApiError, Result};
@@ -19,7 +20,6 @@ use crate::http::authority::authority;
 use crate::http::operation::Operation;
 use crate::http::{Json, Path};
 
-const SERVER_ROUTE: &str = "/api/v1/classes/{class}/mcp";
 pub(crate) const METADATA_ROUTE: &str =
     "/.well-known/oauth-protected-resource/api/v1/classes/{class}/mcp";
 
@@ -43,7 +43,7 @@ pub(crate) async fn metadata(
                 .hint("send an API key, or start the gateway with --auth and --jwt-issuer"),
         );
     }
-    let resource = url(config, &parts, SERVER_ROUTE, &class)
+    let resource = url(config, &parts, context.addresses, SERVER_ROUTE, &class)
         .ok_or_else(|| ApiError::invalid("the header Host is not a host with an optional port"))?;
 
     let document = json!({
@@ -62,11 +62,12 @@ pub(crate) fn refusal(
     config: &GatewayConfig,
     operation: &Operation,
     parts: &Parts,
+    addresses: Option<Addresses>,
     error: ApiError,
 ) -> Response {
     let challenge = || {
         let class = operation.class(parts.uri.path()).ok()?;
-        let url = url(config, parts, METADATA_ROUTE, &class)?;
+        let url = url(config, parts, addresses, METADATA_ROUTE, &class)?;
         HeaderValue::try_from(format!("Bearer resource_metadata=\"{url}\"")).ok()
     };
 
@@ -83,14 +84,20 @@ pub(crate) fn refusal(
 ///
 /// Without `--public-url`, the request names the host. Only its sender sees the result, and no
 /// check of a token uses it.
-fn url(config: &GatewayConfig, parts: &Parts, route: &str, class: &ClassName) -> Option<String> {
+fn url(
+    config: &GatewayConfig,
+    parts: &Parts,
+    addresses: Option<Addresses>,
+    route: &str,
+    class: &ClassName,
+) -> Option<String> {
     let path = route.replace("{class}", class.as_str());
     if let Some(base) = &config.access.issuers().first()?.public_url {
         return Some(format!("{base}{path}"));
     }
 
     let host: Authority = authority(parts).ok()??.parse().ok()?;
-    let peer = parts.extensions.get::<Addresses>().map(|ends| ends.peer);
+    let peer = addresses.map(|ends| ends.peer);
     let scheme = if config.is_secure(peer, &parts.headers) {
         "https"
     } else {

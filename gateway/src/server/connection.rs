@@ -78,15 +78,18 @@ impl Service<Request<Incoming>> for Requests {
                 return Ok(error.on("serve", class).into_problem_response());
             }
 
-            let is_http2 = request.version() == Version::HTTP_2;
-            if !is_http2 && let Some(call) = layers.plain_call(&request, addresses) {
-                return Ok(layers.serve(call, request).await);
-            }
-            request.extensions_mut().insert(addresses);
-            if is_http2 {
-                return Ok(activity.clone().serve(router.clone(), request).await);
-            }
-            router.clone().oneshot(request).await
+            let working = (request.version() == Version::HTTP_2).then(|| activity.begin(&request));
+            let plain_call = layers.plain_call(&request, addresses);
+            let response = if let Some(call) = plain_call {
+                layers.serve(call, request).await
+            } else {
+                request.extensions_mut().insert(addresses);
+                router.clone().oneshot(request).await?
+            };
+            Ok(match working {
+                Some(working) => working.end(response),
+                None => response,
+            })
         })
     }
 }

@@ -12,13 +12,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
 use axum_server::ConnectionShutdown;
 use hyper::body::Frame;
-use tower::ServiceExt;
 
 /// A smaller write can be a ping or its answer.
 const RESPONSE_BYTES_MIN: usize = 128;
@@ -35,24 +33,12 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    /// Serves a request of HTTP/2. The gateway works until the head of the response is ready, and
-    /// while the body waits for data.
-    pub(super) async fn serve(self: Arc<Self>, router: Router, request: Request) -> Response {
+    /// Counts a request of HTTP/2 as work, until the head of its response is ready.
+    pub(super) fn begin(self: &Arc<Self>, request: &Request) -> Working {
         if let Some(shutdown) = request.extensions().get::<ConnectionShutdown>() {
             self.shutdown.get_or_init(|| shutdown.clone());
         }
-        let _working = Working::new(&self);
-        let Ok(response) = router.oneshot(request).await;
-        if response.size_hint().exact().is_some() {
-            return response;
-        }
-        response.map(|body| {
-            Body::new(StreamedBody {
-                body,
-                activity: self.clone(),
-                working: None,
-            })
-        })
+        Working::new(self)
     }
 
     pub(super) fn record_write(&self, bytes: usize) {
@@ -74,12 +60,27 @@ impl Activity {
 }
 
 /// Counts in [`Activity::working`] until it is dropped.
-struct Working(Arc<Activity>);
+pub(super) struct Working(Arc<Activity>);
 
 impl Working {
     fn new(activity: &Arc<Activity>) -> Self {
         activity.working.fetch_add(1, Relaxed);
         Self(activity.clone())
+    }
+
+    /// Ends the work on a request. The gateway works again while the body of the response waits for
+    /// data.
+    pub(super) fn end(self, response: Response) -> Response {
+        if response.size_hint().exact().is_some() {
+            return response;
+        }
+        response.map(|body| {
+            Body::new(StreamedBody {
+                body,
+                activity: self.0.clone(),
+                working: None,
+            })
+        })
     }
 }
 

@@ -2,15 +2,13 @@
 //! the parser of `serde_json` can get the last digit of a double wrong, and rounds integers beyond
 //! 64 bits.
 
-use std::collections::BTreeMap;
+use std::fmt;
 
 use oprc_types::error::excerpt;
-use serde::de::Error as _;
-use serde_json::value::RawValue;
-use serde_json::{Error, Number, Result, Value};
+use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde_json::{Deserializer, Map, Number, Value};
 
-/// Levels of arrays and objects. Each level reads its text once more, and takes a frame of the
-/// stack.
+/// Levels of arrays and objects. Each level takes a frame of the stack.
 const LEVELS_MAX: usize = 64;
 /// `rmcp` parses with `serde_json`, which takes the string in a member of this name for JSON,
 /// without a limit on such nesting.
@@ -21,54 +19,188 @@ const RESERVED_NAME: &str = "$serde_json::private::RawValue";
 /// # Errors
 /// For malformed JSON, too many levels, a reserved name, and a number that is neither an integer of
 /// 64 bits nor a double.
-pub(super) fn parse(json: &[u8]) -> Result<Value> {
-    parse_at(serde_json::from_slice::<&RawValue>(json)?.get(), 0)
+pub(super) fn parse(json: &[u8]) -> serde_json::Result<Value> {
+    // Checked as a whole, so that the parser does not check each string.
+    let text = str::from_utf8(json).map_err(<serde_json::Error as de::Error>::custom)?;
+    let mut parser = Deserializer::from_str(text);
+    let numbers = &mut NumberTexts {
+        rest: text,
+        integers: 0,
+    };
+    let value = ExactValue { numbers, level: 0 }.deserialize(&mut parser)?;
+    parser.end().map(|()| value)
 }
 
-fn parse_at(text: &str, level: usize) -> Result<Value> {
-    if level > LEVELS_MAX {
-        return Err(Error::custom(format!(
-            "the JSON has more than {LEVELS_MAX} levels"
-        )));
-    }
-    let inner = |json: &RawValue| parse_at(json.get(), level + 1);
-    match text.as_bytes().first() {
-        Some(b'[') => {
-            let items: Vec<&RawValue> = serde_json::from_str(text)?;
-            items.into_iter().map(inner).collect()
+/// Finds the text of a number, which the parser does not give to a visitor.
+struct NumberTexts<'j> {
+    /// The JSON after the last number that was looked up.
+    rest: &'j str,
+    /// The numbers in `rest` that the parser has passed. They are integers, and so are exact.
+    integers: usize,
+}
+
+impl<'j> NumberTexts<'j> {
+    /// The text of the number that the parser has just read. The JSON is valid up to its end.
+    fn current(&mut self) -> &'j str {
+        for _ in 0..std::mem::take(&mut self.integers) {
+            self.advance();
         }
-        Some(b'{') => {
-            let members: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
-            if members.contains_key(RESERVED_NAME) {
-                return Err(Error::custom(format!(
-                    "the name {RESERVED_NAME} is reserved"
-                )));
+        self.advance()
+    }
+
+    /// Passes the next number outside a string, and returns it.
+    fn advance(&mut self) -> &'j str {
+        let (mut is_in_string, mut is_escaped) = (false, false);
+        let start = self.rest.bytes().position(|byte| {
+            is_in_string ^= byte == b'"' && !is_escaped;
+            is_escaped = byte == b'\\' && !is_escaped;
+            !is_in_string && matches!(byte, b'-' | b'0'..=b'9')
+        });
+        let rest = &self.rest[start.unwrap_or_default()..];
+        let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
+        let (text, rest) = rest.split_at(rest.bytes().take_while(is_part).count());
+        self.rest = rest;
+        text
+    }
+}
+
+/// Builds the value at one level, in a single pass over its text.
+struct ExactValue<'n, 'j> {
+    numbers: &'n mut NumberTexts<'j>,
+    level: usize,
+}
+
+impl<'j> ExactValue<'_, 'j> {
+    fn inner(&mut self) -> ExactValue<'_, 'j> {
+        ExactValue {
+            numbers: self.numbers,
+            level: self.level + 1,
+        }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for ExactValue<'_, '_> {
+    type Value = Value;
+
+    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Value, D::Error> {
+        if self.level > LEVELS_MAX {
+            let detail = format!("the JSON has more than {LEVELS_MAX} levels");
+            return Err(de::Error::custom(detail));
+        }
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for ExactValue<'_, '_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        self.numbers.integers += 1;
+        Ok(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        self.numbers.integers += 1;
+        Ok(value.into())
+    }
+
+    fn visit_f64<E: de::Error>(self, _rounded: f64) -> Result<Value, E> {
+        let text = self.numbers.current();
+        double(text).map(Value::Number).ok_or_else(|| {
+            let text = excerpt(text);
+            E::custom(format!("the number {text} does not fit into 64 bits"))
+        })
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut parser: A) -> Result<Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = parser.next_element_seed(self.inner())? {
+            items.push(item);
+        }
+        Ok(Value::Array(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut parser: A) -> Result<Value, A::Error> {
+        let mut members = Map::new();
+        while let Some(name) = parser.next_key::<String>()? {
+            if name == RESERVED_NAME {
+                let detail = format!("the name {RESERVED_NAME} is reserved");
+                return Err(de::Error::custom(detail));
             }
-            members
-                .into_iter()
-                .map(|(name, json)| inner(json).map(|value| (name, value)))
-                .collect()
+            members.insert(name, parser.next_value_seed(self.inner())?);
         }
-        Some(b'-' | b'0'..=b'9') => number(text).map(Value::Number).ok_or_else(|| {
-            Error::custom(format!(
-                "the number {} does not fit into 64 bits",
-                excerpt(text)
-            ))
-        }),
-        _ => serde_json::from_str(text),
+        // The feature `preserve_order` of `serde_json` would keep the order of the text.
+        members.sort_keys();
+        Ok(Value::Object(members))
     }
 }
 
-fn number(text: &str) -> Option<Number> {
-    if let Some(integer) = text
-        .parse::<Number>()
-        .ok()
-        .filter(|number| !number.is_f64())
-    {
-        return Some(integer);
-    }
+/// Parses a number that is no integer of 64 bits. `None` if it is a larger integer.
+fn double(text: &str) -> Option<Number> {
     let double: f64 = text.parse().ok()?;
     // JavaScript writes doubles below 1e21 without an exponent.
     let is_double = text.contains(['.', 'e', 'E']) || double.to_string() == text;
     Number::from_f64(double).filter(|_| is_double)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn doubles_are_exact_among_integers_and_digits_in_strings() {
+        // `serde_json` parses this double as its neighbour
+        let hard = 51.248_178_375_505_404;
+        let value = json!([1, "2 \" 3.5 \\", hard, -4, { "5e1": -hard, "é": u64::MAX }, true, 1e-7, f64::MAX]);
+        assert_eq!(parse(value.to_string().as_bytes()).unwrap(), value);
+        for double in [1e20, 1e300, f64::MIN_POSITIVE, -0.0] {
+            assert_eq!(
+                parse(format!("[0, {double}]").as_bytes()).unwrap(),
+                json!([0, double])
+            );
+        }
+    }
+
+    #[test]
+    fn members_are_sorted_and_the_last_of_a_name_counts() {
+        let value = parse(br#"{"b": 1.5, "a": {"d": 2, "c": 3}, "b": 2.5}"#).unwrap();
+        assert_eq!(value.to_string(), r#"{"a":{"c":3,"d":2},"b":2.5}"#);
+    }
+
+    #[test]
+    fn inexact_deep_reserved_and_malformed_texts_are_rejected() {
+        let nested = |levels| "[".repeat(levels) + "0" + &"]".repeat(levels);
+        assert!(parse(nested(LEVELS_MAX).as_bytes()).is_ok());
+        for text in [
+            nested(LEVELS_MAX + 1).as_bytes(),
+            b"[1, 18446744073709551617]",
+            b"1e999",
+            br#"{"\u0024serde_json::private::RawValue": "1"}"#,
+            b"[1.5-2]",
+            b"1 2",
+            b"\"\xff\"",
+        ] {
+            assert!(parse(text).is_err(), "{}", text.escape_ascii());
+        }
+    }
 }

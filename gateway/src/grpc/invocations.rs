@@ -158,9 +158,9 @@ fn call_result(invoked: Invoked) -> pb::CallResult {
     let value = invoked.payload.map(|payload| match form {
         PayloadForm::Raw => Value::Raw(payload),
         // the generic handler may return bytes that are not JSON
-        PayloadForm::Json => match String::from_utf8(payload.to_vec()) {
+        PayloadForm::Json => match String::from_utf8(payload.into()) {
             Ok(text) => Value::Json(text),
-            Err(_) => Value::Raw(payload),
+            Err(error) => Value::Raw(error.into_bytes().into()),
         },
     });
     let media_type = match &value {

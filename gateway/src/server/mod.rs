@@ -47,6 +47,9 @@ const HEAD_BYTES_MAX: usize = 96 * KIB;
 const STREAMS_MAX: u32 = 256;
 /// Bytes that an HTTP/2 client may send ahead, for one request and for all together.
 const WINDOW_BYTES: u32 = MIB as u32;
+/// Largest frame that an HTTP/2 client may send. The connection reads a frame with as few system
+/// calls as possible, but frames of the default size of 16 KiB take two each.
+const FRAME_BYTES_MAX: u32 = 128 * KIB as u32;
 /// Interval of HTTP/2 pings, and the time for the answer.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -257,6 +260,7 @@ async fn serve(port: Port, router: Router, layers: Arc<Layers>, tls: Option<&Tls
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(HEAD_BYTES_MAX as u32)
+        .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(PING_INTERVAL)

@@ -42,6 +42,7 @@ pub use crate::limits::ConsumerDocument;
 pub use crate::logs::line::LogLineDocument;
 pub use crate::logs::recent::LogLineList;
 pub use crate::operations::async_calls::{InvocationDocument, ResultDocument};
+pub use crate::operations::bulk_write::BulkWriteResult;
 pub use crate::operations::fields::{FieldDocument, FieldListing};
 pub use crate::operations::listing::ObjectSummary;
 pub use crate::operations::object_json::{FieldValue, ObjectDocument};

@@ -120,6 +120,8 @@ pub const FILTER_OBJECTS_MAX: u64 = 32_000;
 pub const QUERY_OFFSET_MAX: u64 = 1_000_000;
 /// Fields whose referenced objects a query includes; more is `invalid`.
 pub const QUERY_INCLUDES_MAX: usize = 8;
+/// Objects that one request writes; more is `invalid`.
+pub const BULK_WRITE_OBJECTS_MAX: usize = 1_000;
 /// Objects that one request of a walk examines.
 pub const WALK_STEP_OBJECTS_MAX: usize = 10_000;
 /// Size of a request of a walk, whose cursor has the partial result; more is `payload-too-large`.

@@ -102,14 +102,19 @@ impl CallerLimiter {
     pub(super) fn admit(&self) -> Result<OwnedSemaphorePermit> {
         self.recent.lock().advanced()[0] += 1;
         let (owner, kind) = self.owner;
-        let RateLimits {
-            rate, concurrency, ..
-        } = self.limits;
+        let concurrency = self.limits.concurrency;
         let slot = self.slots.clone().try_acquire_owned().map_err(|_| {
             ApiError::overloaded(format!(
                 "{owner} has {concurrency} calls in progress at this gateway, the {kind}'s limit `concurrency`"
             ))
         })?;
+        self.check_rate()?;
+        Ok(slot)
+    }
+
+    /// Counts a call against the rate.
+    pub(super) fn check_rate(&self) -> Result<()> {
+        let ((owner, kind), rate) = (self.owner, self.limits.rate);
         if let Some(limiter) = &self.rate
             && let Err(refusal) = limiter.check()
         {
@@ -118,7 +123,7 @@ impl CallerLimiter {
             );
             return Err(too_fast(detail, &refusal, limiter.clock()));
         }
-        Ok(slot)
+        Ok(())
     }
 
     /// The requests of the last one to two minutes, also rejected ones.

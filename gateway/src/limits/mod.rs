@@ -151,6 +151,15 @@ impl Limits {
         })
     }
 
+    /// Counts a further call of an admitted request against the rate of its caller.
+    ///
+    /// # Errors
+    /// `overloaded`.
+    pub(crate) fn check_caller_rate(&self, caller: &Caller) -> Result<()> {
+        let checked = self.limiter_of(caller).map_or(Ok(()), |it| it.check_rate());
+        checked.inspect_err(|_| self.calls.rejected.increment())
+    }
+
     /// Admits a request within the limits of the gateway.
     ///
     /// # Errors
@@ -202,13 +211,19 @@ impl Limits {
         mut rates: RateLimits,
         consumer: Option<Consumer<'_>>,
     ) -> Result<Reservation> {
-        if !(1..self.class_calls_max).contains(&rates.concurrency) {
-            rates.concurrency = self.class_calls_max;
-        }
+        rates.concurrency = self.calls_max(rates);
         let new = || ClassLimiter::new(class, rates);
         let limiter = current(&self.classes, class, |known| known.limits == rates, new);
         let admitted = limiter.admit(consumer).await;
         admitted.inspect_err(|_| self.calls.rejected.increment())
+    }
+
+    /// The calls in progress that a class with the limits `rates` may have.
+    pub(crate) fn calls_max(&self, rates: RateLimits) -> u64 {
+        match rates.concurrency {
+            0 => self.class_calls_max,
+            calls => calls.min(self.class_calls_max),
+        }
     }
 
     /// Checks that a call of `class` has a chance, before its body is read.

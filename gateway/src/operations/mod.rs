@@ -5,6 +5,7 @@
 
 pub(crate) mod async_calls;
 pub(crate) mod async_id;
+pub(crate) mod bulk_write;
 pub(crate) mod call;
 pub(crate) mod call_document;
 pub(crate) mod fields;

@@ -16,7 +16,7 @@ use oprc_types::wire::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::object_json::{WriteKind, read_object};
+use super::object_json::{WriteDocument, WriteKind, read_object};
 use crate::audit::record_write;
 use crate::auth::Permission;
 use crate::context::Context;
@@ -49,6 +49,7 @@ pub(crate) async fn fetch(
 }
 
 /// A change of an object and its precondition.
+#[derive(Clone)]
 pub(crate) struct ObjectWrite {
     pub(crate) mode: WriteMode,
     pub(crate) fields: Vec<FieldWrite>,
@@ -62,7 +63,7 @@ pub(crate) struct ObjectWrite {
     /// That check accepts all that a method can store.
     is_lenient: bool,
     /// What the audit log records in place of this write.
-    batch: Option<String>,
+    pub(super) batch: Option<String>,
 }
 
 impl ObjectWrite {
@@ -96,11 +97,17 @@ impl ObjectWrite {
             WriteKind::Replace => WriteMode::Replace,
             WriteKind::Merge => WriteMode::Merge,
         };
-        Ok(Self {
+        Ok(Self::new(mode, Vec::new()).with_document(document))
+    }
+
+    /// The same write with the fields and the expiry times of `document`.
+    pub(super) fn with_document(self, document: WriteDocument) -> Self {
+        Self {
+            fields: document.fields,
             expires_at_ms: document.expires_at_ms,
             object_expires_at_ms: document.object_expires_at_ms,
-            ..Self::new(mode, document.fields)
-        })
+            ..self
+        }
     }
 
     /// Sets a field, or deletes it if `value` is `None`.
@@ -154,6 +161,52 @@ impl ObjectWrite {
         }
         Ok(Self { batch, ..self })
     }
+
+    /// Checks the options of the write against the caller and the active cluster version.
+    ///
+    /// # Errors
+    /// Those of [`check_skipping_triggers`].
+    pub(super) async fn check_options(
+        &mut self,
+        context: &Context,
+        class: &ClassName,
+    ) -> Result<()> {
+        if self.skips_triggers {
+            Box::pin(check_skipping_triggers(context, class)).await?;
+        }
+        if self.is_lenient {
+            let version = context.load_catalog().await?.version();
+            self.is_lenient = version.has(Feature::StoredValueChecks);
+        }
+        Ok(())
+    }
+
+    /// The request to a host, without the revision of the class.
+    pub(super) fn into_request(
+        self,
+        context: &Context,
+        class: &ClassName,
+        object: &ObjectId,
+        id: &IdempotencyKey,
+    ) -> WriteObject {
+        WriteObject {
+            class: class.as_str().to_owned(),
+            object: object.as_str().to_owned(),
+            precondition: self.precondition,
+            mode: self.mode as i32,
+            fields: self.fields,
+            expires_at_ms: self.expires_at_ms,
+            object_expires_at_ms: self.object_expires_at_ms,
+            force: self.force,
+            skips_triggers: self.skips_triggers,
+            is_lenient: self.is_lenient,
+            revision: 0,
+            invocation: id.invocation.clone(),
+            keyed: id.from_client,
+            consistency: context.state.consistency(None) as i32,
+            class_id: ClassId::NONE,
+        }
+    }
 }
 
 /// Copies the values of a small write out of their request. A host in this process may keep them in
@@ -171,49 +224,47 @@ fn with_detached_values(mut fields: Vec<FieldWrite>) -> Vec<FieldWrite> {
 /// Writes an object. Writes with the same `id` take effect once.
 ///
 /// # Errors
-/// Those of [`check_skipping_triggers`], [`record_write`] and [`Context::call`].
+/// Those of [`ObjectWrite::check_options`], [`record_write`], [`Context::admit_call`] and
+/// [`send_write`].
 pub(crate) async fn apply_write(
     context: &Context,
     class: &ClassName,
     object: &ObjectId,
-    write: ObjectWrite,
+    mut write: ObjectWrite,
     id: &IdempotencyKey,
 ) -> Result<Written> {
-    if write.skips_triggers {
-        Box::pin(check_skipping_triggers(context, class)).await?;
-    }
-    let is_lenient = write.is_lenient && {
-        let version = context.load_catalog().await?.version();
-        version.has(Feature::StoredValueChecks)
-    };
-    let request = WriteObject {
-        class: class.to_string(),
-        object: object.to_string(),
-        precondition: write.precondition,
-        mode: write.mode as i32,
-        fields: with_detached_values(write.fields),
-        expires_at_ms: write.expires_at_ms,
-        object_expires_at_ms: write.object_expires_at_ms,
-        force: write.force,
-        skips_triggers: write.skips_triggers,
-        is_lenient,
-        revision: 0,
-        invocation: id.invocation.clone(),
-        keyed: id.from_client,
-        consistency: context.state.consistency(None) as i32,
-        class_id: ClassId::NONE,
-    };
-    record_write(context, class, &request, write.batch.as_deref()).await?;
+    write.check_options(context, class).await?;
+    let batch = write.batch.take();
+    let request = write.into_request(context, class, object, id);
+    record_write(context, class, &request, batch.as_deref()).await?;
 
+    let written = async {
+        let _permit = context.admit_call(class).await?;
+        send_write(context, class, object, request).await
+    };
+    (written.await).map_err(|error| error.invocation(&id.invocation))
+}
+
+/// Sends a write that is recorded and admitted to the leader of its object.
+///
+/// # Errors
+/// Those of [`crate::state::GatewayState::call`].
+pub(super) async fn send_write(
+    context: &Context,
+    class: &ClassName,
+    object: &ObjectId,
+    mut request: WriteObject,
+) -> Result<Written> {
+    request.fields = with_detached_values(request.fields);
     let operation = |revision| WriteObject {
         revision,
         ..request.clone()
     };
-    let target = Target::Object(class, object);
-    context
-        .call(target, Idempotency::Idempotent, operation)
-        .await
-        .map_err(|error| error.invocation(&id.invocation))
+    let (target, deadline) = (Target::Object(class, object), context.deadline.at);
+    (context
+        .state
+        .call(target, deadline, Idempotency::Idempotent, operation))
+    .await
 }
 
 /// Checks that the caller may write without the triggers of `class`. Triggers can enforce rules,

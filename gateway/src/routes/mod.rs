@@ -114,6 +114,7 @@ fn objects(table: Table) -> Table {
         .with_body(Some(WALK_REQUEST_BYTES_MAX))
         .route("read object", READ, routes!(whole::read))
         .route("replace object", WRITE, routes!(whole::replace))
+        .route("replace objects of", WRITE, routes!(whole::replace_many))
         .route("change object", WRITE, routes!(whole::change))
         .route("delete object", WRITE, routes!(whole::delete))
         .route("list fields", READ, routes!(fields::list))

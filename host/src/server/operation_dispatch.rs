@@ -44,7 +44,7 @@ use crate::requests::try_upgrade::try_upgrade;
 use crate::requests::try_workflows::try_workflows;
 use crate::requests::uploads::Uploads;
 use crate::requests::work;
-use crate::requests::write_object::write_object;
+use crate::requests::write_object::{write_object, write_objects};
 
 /// Serves the operations that other nodes, and this one, send to the host.
 pub(crate) struct Server {
@@ -126,6 +126,7 @@ impl Server {
             Op::ReadActivity(read) => {
                 answer_to(&read)(read_activity(turns, odgm.partitions()).await?)
             }
+            Op::WriteObjects(bulk) => answer_to(&bulk)(write_objects(turns, bulk, deadline).await?),
             Op::ReadStatistics(read) => answer_to(&read)(self.read_statistics(&read)),
             Op::PreviewDeployment(request) => {
                 answer_to(&request)(deploy::preview(deployer, &request.deploy, deadline).await?)
@@ -344,6 +345,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ReadInvocation(read) => ("read invocation", read.invocation.clone()),
         Op::ReadObject(address) => ("get", object(&address.class, &address.object)),
         Op::WriteObject(write) => ("write", object(&write.class, &write.object)),
+        Op::WriteObjects(_) => ("write", "many objects".to_owned()),
         Op::ReadField(read) => (
             "get",
             format!("{}/{} {}", read.class, read.object, read.key),

@@ -99,9 +99,9 @@ pub use nodes::{
     StalledReplica, StorageStatus, WorkerStatus,
 };
 pub use objects::{
-    AwaitedWorkflow, Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object,
-    ObjectAddress, ObjectEntry, ObjectPage, Precondition, ReadField, Tag, WriteMode, WriteObject,
-    Written,
+    AwaitedWorkflow, FailedWrites, Field, FieldPage, FieldRead, FieldWrite, ListFields,
+    ListObjects, Object, ObjectAddress, ObjectEntry, ObjectPage, Precondition, ReadField, Tag,
+    WriteMode, WriteObject, WriteObjects, Written,
 };
 pub use operations::{Answer, AuditedRequest, Op};
 pub use pairing::{Audited, InBackup, InTransaction, Operation, Protocol, answer_to};

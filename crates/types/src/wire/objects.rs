@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Consistency;
+use crate::error::Problem;
 use crate::id::{ClassId, PartitionId};
 
 /// Reads an object with all its fields.
@@ -109,6 +110,24 @@ pub struct WriteObject {
 impl WriteObject {
     /// In [`Self::expires_at_ms`], removes the time of a field.
     pub const NEVER: u64 = u64::MAX;
+}
+
+/// Writes to different objects, each of which is a turn of its own. The host fails the whole request
+/// unless it leads the partition of the first object. `Feature::ObjectCopies`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct WriteObjects {
+    /// The writes.
+    #[prost(message, repeated, tag = "1")]
+    pub writes: Vec<WriteObject>,
+}
+
+/// The result of [`WriteObjects`]. `Feature::ObjectCopies`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct FailedWrites {
+    /// The problems by the positions of their writes, counted from 0. All other writes have
+    /// succeeded.
+    #[prost(btree_map = "uint32, message", tag = "1")]
+    pub problems: BTreeMap<u32, Problem>,
 }
 
 /// How a write treats the fields that it does not list.

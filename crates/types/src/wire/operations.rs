@@ -28,8 +28,8 @@ use super::nodes::{
     SplitGroup,
 };
 use super::objects::{
-    FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
-    WriteObject, Written,
+    FailedWrites, FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage,
+    ReadField, WriteObject, WriteObjects, Written,
 };
 use super::queries::{QueryCount, QueryObjects, QueryPage};
 use super::statistics::{ClassStatistics, ReadStatistics};
@@ -55,6 +55,9 @@ pub enum Op {
     /// Write fields of an object, or delete it: a turn without guest code.
     #[prost(message, tag = "12")]
     WriteObject(WriteObject),
+    /// Write many objects (`Feature::ObjectCopies`).
+    #[prost(message, tag = "147")]
+    WriteObjects(WriteObjects),
     /// Read one field.
     #[prost(message, tag = "13")]
     ReadField(ReadField),
@@ -285,6 +288,9 @@ pub enum Answer {
     /// Of [`Op::WriteObject`].
     #[prost(message, tag = "12")]
     Written(Written),
+    /// Of [`Op::WriteObjects`] (`Feature::ObjectCopies`).
+    #[prost(message, tag = "147")]
+    FailedWrites(FailedWrites),
     /// Of [`Op::ReadField`].
     #[prost(message, tag = "13")]
     Field(FieldRead),

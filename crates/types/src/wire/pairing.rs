@@ -14,7 +14,7 @@ use super::{
     CancelledCall, CatalogRead, ChangeConfig, ChangeGrid, ChangeSuspension, ChangeWork,
     ChecksumRead, ChunkRead, ChunkStored, ClassStatistics, ClassVersions, CloseConnection,
     ConfigRead, CountObjects, Deliver, Delivered, Deploy, DeployAnswer, DeployedClasses,
-    DeploymentPlan, DeploymentStatus, DrainPartition, Empty, EntriesRead, EventPage,
+    DeploymentPlan, DeploymentStatus, DrainPartition, Empty, EntriesRead, EventPage, FailedWrites,
     FetchComponent, FieldPage, FieldRead, Finalize, Finalized, FindOutput, FinishBranch,
     FoundOutput, Greeting, HandleHttp, HostActivity, HttpResponse, Invocation, Invoke, Invoked,
     KeepStates, KeptStates, LeaveGroup, ListFields, ListObjects, ListVersions, ListWork, LogPage,
@@ -28,7 +28,7 @@ use super::{
     ReportStates, RequestRebuild, ResponsePiece, Revision, Rollback, SendState, SetHost,
     SplitGroup, StatePiece, Submit, Transaction, TransactionRequest, TransactionResult,
     TransactionStep, TransactionStepResult, TryMessages, TryUpgrade, TryWorkflows, UpgradeTried,
-    WorkChanged, WorkPage, WorkflowsTried, WriteObject, WriteUpload, Written,
+    WorkChanged, WorkPage, WorkflowsTried, WriteObject, WriteObjects, WriteUpload, Written,
 };
 use crate::access::ChangeKey;
 use crate::error::{Code, Execution, Problem};
@@ -118,6 +118,7 @@ protocol! {
     Invoke(Invoke) => Invoked(Invoked),
     ReadObject(ObjectAddress) => Object(Object),
     WriteObject(WriteObject) => Written(Written),
+    WriteObjects(WriteObjects) => FailedWrites(FailedWrites),
     ReadField(ReadField) => Field(FieldRead),
     ListFields(ListFields) => Fields(FieldPage),
     ListObjects(ListObjects) => Objects(ObjectPage),

@@ -4,7 +4,7 @@ use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Tag, Written};
+use oprc_types::wire::{Precondition, Tag, WriteMode, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -14,6 +14,7 @@ use crate::http::{
     ConsistencyParam, IdempotencyKey, Json, JsonText, Path, PreferLenient, Query, ReadCondition,
     ReadConditions, WriteCondition, etag, prefers_lenient, with_staleness,
 };
+use crate::operations::bulk_write::{BulkWriteRequest, BulkWriteResult, replace_objects};
 use crate::operations::object_json::{ObjectDocument, WriteKind, WriteRequest};
 use crate::operations::objects::{DeferredDeletion, ObjectWrite, apply_write, fetch};
 
@@ -133,6 +134,43 @@ pub(crate) async fn change(
     let write = write.lenient(prefers_lenient(&headers));
     let written = apply_write(&context, &class, &object, write, &id).await?;
     respond_with_version(&context, &class, &object, &written, id)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct OnlyNewParam {
+    /// The write of an object that exists fails with `version-mismatch`.
+    #[param(default = false)]
+    only_new: Option<bool>,
+}
+
+/// Replace or create many objects
+///
+/// Each object is written as by a PUT, and succeeds or fails alone. The idempotency key applies to
+/// each object.
+#[utoipa::path(post, path = "/api/v1/classes/{class}/writes", operation_id = "replaceObjects",
+    params(WriteParams, OnlyNewParam, IdempotencyKey, PreferLenient), request_body = BulkWriteRequest,
+    responses((status = 200, description = "The writes that have failed.", body = BulkWriteResult,
+        headers(("Oprc-Invocation-Id")))))]
+pub(crate) async fn replace_many(
+    context: Context,
+    Path(class): Path<ClassName>,
+    Query(params): Query<WriteParams>,
+    Query(OnlyNewParam { only_new }): Query<OnlyNewParam>,
+    id: IdempotencyKey,
+    headers: HeaderMap,
+    JsonText(text): JsonText,
+) -> Result<Response> {
+    let precondition = only_new.unwrap_or_default().then(|| Precondition {
+        absent: true,
+        ..Precondition::default()
+    });
+    let write = params.apply(ObjectWrite::new(WriteMode::Replace, Vec::new()))?;
+    let write = write
+        .only_if(precondition)
+        .lenient(prefers_lenient(&headers));
+    let result = Box::pin(replace_objects(&context, &class, &text, write, &id)).await?;
+    id.add_headers(Json(result).into_response(), false)
 }
 
 /// The version of an object after a write.

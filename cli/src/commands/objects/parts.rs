@@ -5,26 +5,26 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::json::{write_string, write_text, write_value};
 use reqwest::Method;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
 
-use super::set::exact_value;
 use crate::arguments::address::class_path;
-use crate::client::{Client, Request};
+use crate::client::{Client, JSON, Request};
 use crate::failure::Failure;
 
 /// The body of one request.
-#[derive(Default, Serialize)]
+#[derive(Default)]
 pub(crate) struct Part {
-    fields: Map<String, Value>,
-    expires_at_ms: BTreeMap<String, Option<u64>>,
+    /// The value and the expiry time of each key. A field without a value is deleted.
+    fields: BTreeMap<String, (Option<Vec<u8>>, Option<u64>)>,
     pub(crate) object_expires_at_ms: Option<u64>,
     /// The values come from a backup or an export, and not from a file of another origin. So the
     /// server is to accept all that a method can store.
-    #[serde(skip)]
     pub(crate) was_stored: bool,
 }
+
+/// The key, the value and the expiry time of a field. A field without a value is deleted.
+pub(crate) type PartField<'a> = (&'a str, Option<&'a [u8]>, Option<u64>);
 
 /// What all writes of one command have in common.
 pub(crate) struct Batch {
@@ -46,6 +46,21 @@ impl Batch {
             skips_triggers: false,
         }
     }
+
+    /// Adds the options of the batch, and the JSON `body`, to a write. See [`Part::was_stored`].
+    pub(crate) fn write<'c>(
+        &self,
+        request: Request<'c>,
+        was_stored: bool,
+        body: Vec<u8>,
+    ) -> Request<'c> {
+        request
+            .query("batch", [&self.name])
+            .switch("skip_triggers", self.skips_triggers)
+            .header("prefer", was_stored.then_some("handling=lenient"))
+            .switch("force", self.force)
+            .body(JSON, body.into())
+    }
 }
 
 /// What a part does to its object.
@@ -62,14 +77,13 @@ pub(crate) enum PartEffect {
 impl Part {
     /// Adds a field. Without a time it never expires, even if the field that it replaces would.
     pub(crate) fn set(&mut self, key: &str, value: &[u8], expires_at_ms: Option<u64>) {
-        self.fields.insert(key.to_owned(), exact_value(value));
-        self.expires_at_ms.insert(key.to_owned(), expires_at_ms);
+        self.fields
+            .insert(key.to_owned(), (Some(value.to_vec()), expires_at_ms));
     }
 
     /// Deletes a field that an earlier part has set.
     pub(crate) fn delete(&mut self, key: &str) {
-        self.fields
-            .insert(key.to_owned(), json!({ "$delete": true }));
+        self.fields.insert(key.to_owned(), (None, None));
     }
 
     /// The request that writes the part.
@@ -82,18 +96,71 @@ impl Part {
         batch: &Batch,
     ) -> Request<'c> {
         let path = class_path(class, &["objects", object.as_str()]);
-        let request = |method| {
-            let request = client.request(method, &path).query("batch", [&batch.name]);
-            let request = request.switch("skip_triggers", batch.skips_triggers);
-            let request = request.header("prefer", self.was_stored.then_some("handling=lenient"));
-            request.switch("force", batch.force).json(&self)
-        };
+        let fields = self.fields.iter();
+        let fields = fields.map(|(key, (value, at_ms))| (key.as_str(), value.as_deref(), *at_ms));
+        let is_new = matches!(effect, PartEffect::Create);
+        let mut body = Vec::new();
+        write_document(&mut body, fields, self.object_expires_at_ms, is_new);
+        let request = |method| batch.write(client.request(method, &path), self.was_stored, body);
         match effect {
             PartEffect::Create => request(Method::PUT).header("if-none-match", Some("*")),
             PartEffect::Replace(etag) => request(Method::PUT).header("if-match", etag.as_ref()),
             PartEffect::Extend(etag) => request(Method::PATCH).header("if-match", Some(etag)),
         }
     }
+}
+
+/// Appends the JSON document of a write, which preserves the bytes of each value. Unless the object
+/// `is_new`, the document also names the fields that never expire: before cluster version 33, they
+/// would keep the times of their old values.
+pub(crate) fn write_document<'a>(
+    out: &mut Vec<u8>,
+    fields: impl Iterator<Item = PartField<'a>>,
+    object_expires_at_ms: Option<u64>,
+    is_new: bool,
+) {
+    let mut times = Vec::new();
+    out.extend_from_slice(b"{\"fields\":{");
+    for (key, value, at_ms) in fields {
+        write_name(out, key);
+        let Some(value) = value else {
+            out.extend_from_slice(br#"{"$delete":true}"#);
+            continue;
+        };
+        match str::from_utf8(value) {
+            // The white space around a JSON text would be lost.
+            Ok(text) if text.trim_ascii() != text => write_text(out, text),
+            _ => write_value(out, value),
+        }
+        if at_ms.is_some() || !is_new {
+            times.push((key, at_ms));
+        }
+    }
+    out.push(b'}');
+
+    if !times.is_empty() {
+        out.extend_from_slice(b",\"expires_at_ms\":{");
+        for (key, at_ms) in times {
+            write_name(out, key);
+            let time = at_ms.map(|at_ms| at_ms.to_string());
+            out.extend_from_slice(time.as_deref().unwrap_or("null").as_bytes());
+        }
+        out.push(b'}');
+    }
+    if let Some(at_ms) = object_expires_at_ms {
+        write_name(out, "object_expires_at_ms");
+        out.extend_from_slice(at_ms.to_string().as_bytes());
+    }
+    out.push(b'}');
+}
+
+/// Begins a member of the JSON object that is open at the end of `out`.
+pub(crate) fn write_name(out: &mut Vec<u8>, name: &str) {
+    if out.last() != Some(&b'{') {
+        out.push(b',');
+    }
+    write_string(out, name);
+    out.push(b':');
 }
 
 /// Whether the writes of other objects would fail alike.

@@ -63,7 +63,7 @@ fn document(assignments: Vec<Assignment>) -> Result<Map<String, Value>> {
 }
 
 /// The JSON form of a field's value that preserves its bytes.
-pub(crate) fn exact_value(bytes: &[u8]) -> Value {
+fn exact_value(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({ "$text": text }),
         Err(_) => json!({ "$base64": STANDARD.encode(bytes) }),

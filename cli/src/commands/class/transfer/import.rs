@@ -1,9 +1,7 @@
-//! `oprc class import`: reads a batch of objects, writes them concurrently, and reports in the
-//! order of the lines.
+//! `oprc class import`: reads a batch of objects, writes it, and reports in the order of the lines.
 
 use std::cell::Cell;
 use std::collections::HashSet;
-use std::future::ready;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,12 +10,13 @@ use indicatif::ProgressBar;
 use oprc_gateway::documents::ClassDocument;
 use oprc_text::Encoding;
 use oprc_types::id::ClassName;
-use oprc_types::limits::MIB;
+use oprc_types::limits::{BULK_WRITE_OBJECTS_MAX, MIB};
 use serde::Serialize;
 
+use super::bulk::{self, Progress};
 use super::format::FileFormat;
 use super::input::{Entry, Input};
-use super::line::ObjectLines;
+use super::object::InputObject;
 use super::source::{Source, Syntax, Text};
 use super::table::{DeclaredState, Table, TableFlags};
 use super::writer::{Outcome, Writer};
@@ -28,10 +27,12 @@ use crate::failure::{Failure, Result};
 use crate::terminal::message;
 use crate::terminal::output::{self, counted};
 
-/// Objects that are written at the same time. Their commits share log entries and fsyncs.
+/// Objects with requests of their own that are written at the same time.
 const CONCURRENT_OBJECTS: usize = 64;
+/// The lines that a note about a failed import names.
+const NAMED_LINES_MAX: usize = 64;
 /// A batch ends at this number of objects, or at this size. Together they bound the memory.
-const BATCH_OBJECTS_MAX: usize = 1_024;
+const BATCH_OBJECTS_MAX: usize = BULK_WRITE_OBJECTS_MAX;
 const BATCH_BYTES_MAX: usize = 4 * MIB;
 
 /// `oprc class import`.
@@ -83,7 +84,8 @@ struct Import<'a> {
     counts: Counts,
     /// The first line that is not finished, once a failure has stopped the writes.
     stopped_at: Option<u64>,
-    /// The lines whose writes the server has refused for a reason that concerns the whole class.
+    /// The lines before `last_line` that are not written, for a reason that concerns the whole
+    /// class.
     unwritten: Vec<u64>,
     /// The lines whose writes have failed, and may still have taken effect.
     undecided: Vec<u64>,
@@ -194,23 +196,38 @@ impl Import<'_> {
             bytes += entry
                 .content
                 .as_ref()
-                .map_or_else(String::len, |object| object.bytes);
+                .map_or_else(String::len, InputObject::bytes);
             batch.push(entry);
         }
     }
 
     /// Writes the objects of a batch, and leaves it empty. After a failure it starts no further
     /// write, and waits for the running writes, so that their outcomes are known.
-    async fn write_batch(&mut self, batch: &mut Vec<Entry<ObjectLines>>) -> Result<()> {
+    async fn write_batch(&mut self, batch: &mut Vec<Entry<InputObject>>) -> Result<()> {
         let (writer, counts, progress) = (&self.writer, &mut self.counts, &self.progress);
+        let written = bulk::write_together(writer, batch).await;
+        if let Some(last) = batch.last() {
+            progress.set_message(format!("line {}", last.line));
+        }
+
         let has_failed = Cell::new(false);
         let mut result = Ok(());
-        let entries = stream::iter(batch.drain(..)).take_while(|_| ready(!has_failed.get()));
-        let sent = entries.map(|entry| write_entry(writer, entry));
+        let mut skipped = Vec::new();
+        let entries = stream::iter(batch.drain(..).zip(written));
+        let sent =
+            entries.map(|(entry, written)| finish_entry(writer, entry, written, &has_failed));
         let mut sent = sent.buffered(CONCURRENT_OBJECTS);
-        while let Some((line, outcome)) = sent.next().await {
-            progress.set_message(format!("line {line}"));
+        while let Some((line, may_be_written, outcome)) = sent.next().await {
+            if outcome.is_none() && !may_be_written {
+                skipped.push(line);
+                continue;
+            }
             self.last_line = line;
+            self.unwritten.append(&mut skipped);
+            let Some(outcome) = outcome else {
+                self.undecided.push(line);
+                continue;
+            };
             match outcome {
                 Ok(Outcome::Imported) => counts.imported += 1,
                 Ok(Outcome::Unchanged) => counts.unchanged += 1,
@@ -224,7 +241,8 @@ impl Import<'_> {
                     has_failed.set(true);
                     self.stopped_at.get_or_insert(line);
                     // A server that refuses the whole class has written nothing.
-                    if !failure.concerns_class() || failure.code() == "no-quorum" {
+                    if may_be_written || !failure.concerns_class() || failure.code() == "no-quorum"
+                    {
                         self.undecided.push(line);
                     } else {
                         self.unwritten.push(line);
@@ -243,10 +261,14 @@ impl Import<'_> {
             line => format!("note: the import stopped after the object in line {line}"),
         }];
         for (lines, what) in [
-            (&self.unwritten, "were refused"),
+            (&self.unwritten, "are not written"),
             (&self.undecided, "may or may not be written"),
         ] {
-            let numbers: Vec<_> = lines.iter().map(u64::to_string).collect();
+            let (named, others) = lines.split_at(lines.len().min(NAMED_LINES_MAX));
+            let mut numbers: Vec<_> = named.iter().map(u64::to_string).collect();
+            if let Some(last) = others.last() {
+                numbers.push(format!("and {} more up to line {last}", others.len()));
+            }
             if !numbers.is_empty() {
                 parts.push(format!("note: these lines {what}: {}", numbers.join(", ")));
             }
@@ -258,18 +280,28 @@ impl Import<'_> {
     }
 }
 
-/// Returns the number of the entry's line, and what has become of it.
-async fn write_entry(writer: &Writer<'_>, entry: Entry<ObjectLines>) -> (u64, Result<Outcome>) {
-    let object = match entry.content {
+/// Returns the number of the entry's line, whether the shared request may have written it, and what
+/// has become of it. The last is `None` if it needs a request, and the import `has_failed`.
+async fn finish_entry(
+    writer: &Writer<'_>,
+    Entry { line, content }: Entry<InputObject>,
+    progress: Progress,
+    has_failed: &Cell<bool>,
+) -> (u64, bool, Option<Result<Outcome>>) {
+    let may_be_written = matches!(progress, Progress::Undecided(_));
+    if has_failed.get() && !matches!(progress, Progress::Finished(_)) {
+        return (line, may_be_written, None);
+    }
+    let object = match content {
         Ok(object) => object,
-        Err(reason) => return (entry.line, Ok(Outcome::Refused(reason))),
+        Err(reason) => return (line, false, Some(Ok(Outcome::Refused(reason)))),
     };
     let id = object.id.clone();
-    let outcome = match writer.import(object).await {
+    let outcome = match bulk::finish(writer, object, progress).await {
         Ok(Outcome::Refused(reason)) => Ok(Outcome::Refused(format!("object {id}: {reason}"))),
         other => other,
     };
-    (entry.line, outcome)
+    (line, may_be_written, Some(outcome))
 }
 
 impl Counts {

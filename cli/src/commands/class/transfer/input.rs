@@ -8,7 +8,8 @@ use oprc_types::catalog::IMPORT_FIELD;
 use oprc_types::id::ObjectId;
 
 use super::json_array::Elements;
-use super::line::{LINE_BYTES_MAX, Line, ObjectLines};
+use super::line::{LINE_BYTES_MAX, Line, ObjectLines, StoredField};
+use super::object::InputObject;
 use super::read_error::{ENCODING_HINT, unreadable};
 use crate::failure::Result;
 
@@ -19,6 +20,9 @@ pub(super) struct Entry<T> {
     /// The error says what is wrong.
     pub(super) content: Result<T, String>,
 }
+
+/// A valid line, with its id and its fields.
+type CheckedLine = (ObjectId, Line, Vec<StoredField>);
 
 /// Where the JSON of each line comes from.
 enum Texts<R> {
@@ -33,7 +37,7 @@ pub(super) struct Input<R> {
     /// Lines before this one are skipped.
     first_line: u64,
     /// A line that was read, but did not continue the object before it.
-    unread: Option<Entry<(ObjectId, Line)>>,
+    unread: Option<Entry<CheckedLine>>,
 }
 
 impl<R: BufRead> Input<R> {
@@ -59,28 +63,32 @@ impl<R: BufRead> Input<R> {
     ///
     /// # Errors
     /// The input or a temporary file cannot be used.
-    pub(super) fn next_object(&mut self) -> Result<Option<Entry<ObjectLines>>> {
+    pub(super) fn next_object(&mut self) -> Result<Option<Entry<InputObject>>> {
         let Some(Entry { line, content }) = self.next_line()? else {
             return Ok(None);
         };
         let content = match content {
-            Ok((id, first)) => self.complete(id, first)?,
+            Ok(first) => self.complete(first)?,
             Err(reason) => Err(reason),
         };
         Ok(Some(Entry { line, content }))
     }
 
-    /// Reads the rest of the object that begins with `line`.
-    fn complete(&mut self, id: ObjectId, mut line: Line) -> Result<Result<ObjectLines, String>> {
+    /// Reads the rest of the object that begins with the line `first`.
+    fn complete(&mut self, first: CheckedLine) -> Result<Result<InputObject, String>> {
+        let (id, mut line, fields) = first;
         if let Some(part @ 1..) = line.part {
             return Ok(Err(format!("part {part} of {id} lacks a part before it")));
+        }
+        if !line.more {
+            return Ok(Ok(InputObject::of_line(id, &line, fields)));
         }
         let mut object = ObjectLines::new(id);
         object.push(&line)?;
         while line.more {
             line = match self.next_line()? {
                 Some(Entry {
-                    content: Ok((id, next)),
+                    content: Ok((id, next, _)),
                     ..
                 }) if id == object.id && next.part == Some(object.count) => next,
                 other => {
@@ -93,11 +101,11 @@ impl<R: BufRead> Input<R> {
             };
             object.push(&line)?;
         }
-        Ok(Ok(object))
+        InputObject::of_lines(object).map(Ok)
     }
 
     /// Reads the next line that is not blank.
-    fn next_line(&mut self) -> Result<Option<Entry<(ObjectId, Line)>>> {
+    fn next_line(&mut self) -> Result<Option<Entry<CheckedLine>>> {
         if self.unread.is_some() {
             return Ok(self.unread.take());
         }
@@ -154,7 +162,7 @@ impl<R: BufRead> Texts<R> {
     }
 }
 
-fn check(text: &[u8]) -> Result<(ObjectId, Line), String> {
+fn check(text: &[u8]) -> Result<CheckedLine, String> {
     if text.len() > LINE_BYTES_MAX {
         return Err(format!(
             "it has more than {LINE_BYTES_MAX} bytes; split the object into parts"
@@ -162,17 +170,17 @@ fn check(text: &[u8]) -> Result<(ObjectId, Line), String> {
     }
     // Each of several joined files can begin with a byte order mark.
     let line = Line::parse(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text))?;
-    Ok((check_line(&line)?, line))
+    let (id, fields) = check_line(&line)?;
+    Ok((id, line, fields))
 }
 
-/// Checks the id and the fields of a line, and returns the id. The error says what is wrong.
-pub(super) fn check_line(line: &Line) -> Result<ObjectId, String> {
+/// Checks the id and the fields of a line, and returns them. The error says what is wrong.
+pub(super) fn check_line(line: &Line) -> Result<(ObjectId, Vec<StoredField>), String> {
     let id = ObjectId::parse(&line.id).map_err(|error| error.to_string())?;
     if line.fields.contains_key(IMPORT_FIELD) {
         return Err(format!("the field {IMPORT_FIELD} is reserved"));
     }
-    line.stored_fields()?;
-    Ok(id)
+    Ok((id, line.stored_fields()?))
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub(super) struct Line {
 }
 
 /// A field as the cluster stores it.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct StoredField {
     pub(super) key: String,
     pub(super) value: Vec<u8>,

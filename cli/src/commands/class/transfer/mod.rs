@@ -3,6 +3,7 @@
 //! Both use only the REST API, so a file says nothing about storage formats or partitions.
 //! `line.rs` has the format, and `table` converts it.
 
+mod bulk;
 pub(super) mod export;
 mod format;
 pub(super) mod import;
@@ -10,6 +11,7 @@ mod input;
 mod json_array;
 mod left_out;
 mod line;
+mod object;
 mod read_error;
 mod reader;
 mod selection;

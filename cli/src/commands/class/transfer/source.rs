@@ -9,7 +9,7 @@ use oprc_text::{Encoding, InvalidText, TextReader};
 
 use super::format::FileFormat;
 use super::input::{Entry, Input};
-use super::line::ObjectLines;
+use super::object::InputObject;
 use super::read_error::{PendingError, unreadable};
 use super::table::Table;
 use crate::failure::{Failure, Result, cannot_read};
@@ -43,10 +43,19 @@ pub(super) struct Text {
 
 impl Source {
     /// Reads the next object or bad line; `None` at the end.
-    pub(super) fn next_object(&mut self) -> Result<Option<Entry<ObjectLines>>> {
+    pub(super) fn next_object(&mut self) -> Result<Option<Entry<InputObject>>> {
         match self {
             Self::Json(input) => input.next_object(),
-            Self::Table(table) => table.next_object(),
+            Self::Table(table) => {
+                let Some(Entry { line, content }) = table.next_object()? else {
+                    return Ok(None);
+                };
+                let content = match content {
+                    Ok(lines) => Ok(InputObject::of_lines(lines)?),
+                    Err(reason) => Err(reason),
+                };
+                Ok(Some(Entry { line, content }))
+            }
         }
     }
 }

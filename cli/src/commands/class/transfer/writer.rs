@@ -19,12 +19,15 @@ use oprc_types::clock::now_ms;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{KIB, MIB};
 
-use super::line::{ObjectLines, StoredField};
+use super::line::StoredField;
+use super::object::InputObject;
 use super::reader::{read_object, send_retried};
 use crate::arguments::address::class_path;
 use crate::client::Client;
 use crate::client::own_key::own_key;
-use crate::commands::objects::parts::{Batch, Part, PartEffect, concerns_all_objects};
+use crate::commands::objects::parts::{
+    Batch, Part, PartEffect, concerns_all_objects, write_document,
+};
 use crate::failure::{Failure, Result};
 
 /// The size of a write. Its body stays within the gateway's limit even if it consists of escapes.
@@ -76,11 +79,11 @@ impl WriteSize {
 
 /// Writes objects of one class.
 pub(super) struct Writer<'a> {
-    client: &'a Client,
-    class: &'a ClassName,
+    pub(super) client: &'a Client,
+    pub(super) class: &'a ClassName,
     deployed: &'a ClassDocument,
-    overwrite: bool,
-    batch: Batch,
+    pub(super) overwrite: bool,
+    pub(super) batch: Batch,
     size_max: WriteSize,
 }
 
@@ -114,14 +117,10 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     /// A failure that the next objects would meet too.
-    pub(super) async fn import(&self, mut object: ObjectLines) -> Result<Outcome> {
-        if object.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms()) {
-            return Ok(Outcome::Expired);
+    pub(super) async fn import(&self, mut object: InputObject) -> Result<Outcome> {
+        if let Some(outcome) = self.without_write(&mut object)? {
+            return Ok(outcome);
         }
-        if let Some(reason) = self.misfit(&mut object)? {
-            return Ok(Outcome::Refused(reason));
-        }
-
         match self.write(&mut object, PartEffect::Create).await {
             Err(failure) if failure.code() == "version-mismatch" => {
                 self.import_existing(&mut object).await
@@ -131,9 +130,54 @@ impl<'a> Writer<'a> {
         .or_else(|failure| reason_of(failure).map(Outcome::Refused))
     }
 
+    /// The outcome of an object that is not to be written.
+    fn without_write(&self, object: &mut InputObject) -> Result<Option<Outcome>> {
+        if object.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms()) {
+            return Ok(Some(Outcome::Expired));
+        }
+        Ok(self.misfit(object)?.map(Outcome::Refused))
+    }
+
+    /// Whether the object has one line, and is to be written with one commit.
+    pub(super) fn is_one_write(&self, object: &mut InputObject) -> bool {
+        let size = |size: WriteSize, field| size.with(&object.id, field);
+        let size = object
+            .parsed_fields()
+            .map(|fields| fields.iter().fold(RESERVED, size));
+        size.is_some_and(|size| !size.exceeds(self.size_max))
+            && matches!(self.without_write(object), Ok(None))
+    }
+
+    /// Appends the document of an object that [is one write](Self::is_one_write).
+    pub(super) fn write_document(&self, out: &mut Vec<u8>, object: &InputObject) {
+        let version = self
+            .stored_version(object)
+            .map(|version| version.to_string());
+        let version = version
+            .iter()
+            .map(|it| (STATE_VERSION_FIELD, Some(it.as_bytes()), None));
+        let fields = object.parsed_fields().unwrap_or_default().iter();
+        let fields =
+            fields.map(|it| (it.key.as_str(), Some(it.value.as_slice()), it.expires_at_ms));
+        write_document(
+            out,
+            version.chain(fields),
+            object.expires_at_ms,
+            !self.overwrite,
+        );
+    }
+
+    /// Objects of a class with only one state version do not store it.
+    fn stored_version(&self, object: &InputObject) -> Option<u32> {
+        let has_several = self.deployed.state_version > Some(1);
+        object
+            .state_version
+            .filter(|version| *version != 1 || has_several)
+    }
+
     /// Says why the class cannot take the object. The server would notice some of this only after
     /// the first of several writes.
-    fn misfit(&self, object: &mut ObjectLines) -> Result<Option<String>> {
+    fn misfit(&self, object: &mut InputObject) -> Result<Option<String>> {
         if object.state_version.is_none() && self.deployed.state_version > Some(1) {
             return Ok(Some(
                 "the class has several state versions; say in state_version which one this is"
@@ -148,7 +192,8 @@ impl<'a> Writer<'a> {
         let id = object.id.clone();
         let is_too_large = |field: &StoredField| RESERVED.with(&id, field).exceeds(self.size_max);
         for fields in object.fields()? {
-            if let Some(StoredField { key, .. }) = fields?.into_iter().find(is_too_large) {
+            if let Some(StoredField { key, .. }) = fields?.iter().find(|field| is_too_large(field))
+            {
                 return Ok(Some(format!(
                     "no write has room for the field {key}; raise write_kib or write_keys"
                 )));
@@ -157,11 +202,12 @@ impl<'a> Writer<'a> {
         Ok(None)
     }
 
-    async fn import_existing(&self, object: &mut ObjectLines) -> Result<Outcome> {
+    /// Imports an object whose creation has failed, because the object exists.
+    pub(super) async fn import_existing(&self, object: &mut InputObject) -> Result<Outcome> {
         if self.overwrite {
             return self.write(object, PartEffect::Replace(None)).await;
         }
-        let Some(mut existing) = read_object(self.client, self.class, &object.id).await? else {
+        let Some(existing) = read_object(self.client, self.class, &object.id).await? else {
             return self.write(object, PartEffect::Create).await;
         };
         if existing.lines.is_unfinished {
@@ -169,7 +215,7 @@ impl<'a> Writer<'a> {
                 .write(object, PartEffect::Replace(Some(existing.etag)))
                 .await;
         }
-        if are_equal(object, &mut existing.lines)? {
+        if are_equal(object, &mut InputObject::of_lines(existing.lines)?)? {
             return Ok(Outcome::Unchanged);
         }
         Ok(Outcome::Refused(
@@ -181,7 +227,7 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     /// Those of the first write, and those that concern all objects.
-    async fn write(&self, object: &mut ObjectLines, mut effect: PartEffect) -> Result<Outcome> {
+    async fn write(&self, object: &mut InputObject, mut effect: PartEffect) -> Result<Outcome> {
         let is_new = matches!(effect, PartEffect::Create);
         let Err(failure) = self.write_parts(object, &mut effect).await else {
             return Ok(Outcome::Imported);
@@ -202,12 +248,9 @@ impl<'a> Writer<'a> {
     }
 
     /// Sends the fields in as few writes as possible. `effect` is always that of the next write.
-    async fn write_parts(&self, object: &mut ObjectLines, effect: &mut PartEffect) -> Result<()> {
+    async fn write_parts(&self, object: &mut InputObject, effect: &mut PartEffect) -> Result<()> {
         let id = object.id.clone();
-        // Objects of a class with only one state version do not store it.
-        let version = object
-            .state_version
-            .filter(|version| *version != 1 || self.deployed.state_version > Some(1));
+        let version = self.stored_version(object);
 
         let was_stored = object.was_stored;
         let new_part = || {
@@ -219,8 +262,8 @@ impl<'a> Writer<'a> {
         let mut part = new_part();
         let mut size = RESERVED;
         for fields in object.fields()? {
-            for field in fields? {
-                if size.with(&id, &field).exceeds(self.size_max) {
+            for field in fields?.iter() {
+                if size.with(&id, field).exceeds(self.size_max) {
                     part.set(IMPORT_FIELD, b"true", None);
                     let etag = self
                         .send(&id, mem::replace(&mut part, new_part()), version, effect)
@@ -229,7 +272,7 @@ impl<'a> Writer<'a> {
                     size = RESERVED;
                 }
                 part.set(&field.key, &field.value, field.expires_at_ms);
-                size = size.with(&id, &field);
+                size = size.with(&id, field);
             }
         }
 
@@ -264,7 +307,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Why the server has refused one object. Passes on any other failure.
-fn reason_of(failure: Failure) -> Result<String> {
+pub(super) fn reason_of(failure: Failure) -> Result<String> {
     match &failure {
         Failure::Problem(problem) if !problem.is_transient() && !concerns_all_objects(&failure) => {
             let texts = ["detail", "hint"].map(|name| problem.member(name));
@@ -276,13 +319,13 @@ fn reason_of(failure: Failure) -> Result<String> {
 
 /// Whether two objects have the same state version and the same fields, apart from expired ones.
 /// It compares sums of hashes, which depend neither on the order nor on the division into lines.
-fn are_equal(one: &mut ObjectLines, other: &mut ObjectLines) -> Result<bool> {
+fn are_equal(one: &mut InputObject, other: &mut InputObject) -> Result<bool> {
     let hasher = RandomState::new();
     let now_ms = now_ms();
-    let digest = |object: &mut ObjectLines| -> Result<u64> {
+    let digest = |object: &mut InputObject| -> Result<u64> {
         let mut sum = hasher.hash_one(object.state_version.unwrap_or(1));
         for fields in object.fields()? {
-            for field in fields? {
+            for field in fields?.iter() {
                 if field.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms) {
                     sum = sum.wrapping_add(hasher.hash_one(field));
                 }

@@ -224,7 +224,7 @@ impl Table {
                 added.map_err(|fault| fault.in_column(&column.name))?;
             }
         }
-        let id = check_line(&line).map_err(|reason| Fault::new(reason, SKIP_HINT))?;
+        let (id, _) = check_line(&line).map_err(|reason| Fault::new(reason, SKIP_HINT))?;
         Ok((id, line))
     }
 

@@ -43,6 +43,7 @@ pub use crate::logs::line::LogLineDocument;
 pub use crate::logs::recent::LogLineList;
 pub use crate::operations::async_calls::{InvocationDocument, ResultDocument};
 pub use crate::operations::bulk_write::BulkWriteResult;
+pub use crate::operations::export::{ExportListing, ExportRequest};
 pub use crate::operations::fields::{FieldDocument, FieldListing};
 pub use crate::operations::listing::ObjectSummary;
 pub use crate::operations::object_json::{FieldValue, ObjectDocument};

@@ -73,6 +73,7 @@ pub use locks::LockedObject;
 pub use messaging::{Messages, NEVER_MS, NamedTimer, ReadyEntry, ReadyMessage};
 #[doc(hidden)]
 pub use node::Odgm;
+pub use objects::class_snapshot::{ClassSnapshot, FoundObject};
 pub use objects::field_range::FieldRange;
 pub use objects::field_times::{DueField, is_time_record, time_record};
 pub use objects::reader::Reader;

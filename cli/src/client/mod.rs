@@ -22,4 +22,4 @@ pub(crate) use remote::{Remote, RemoteGroup};
 pub(crate) use request::{JSON, OCTETS, Request, follow_events, retried};
 pub(crate) use sse::Event;
 pub(crate) use upload::Upload;
-pub(crate) use walk::{Walk, WalkItem, is_passing};
+pub(crate) use walk::{ClassProgress, RETRY_TIME as STEP_RETRY_TIME, Walk, WalkItem, is_passing};

@@ -15,7 +15,7 @@ use crate::failure::{Failure, Result};
 use crate::terminal::output;
 
 /// How long a step is repeated while the server restarts, elects a leader or is overloaded.
-const RETRY_TIME: Duration = Duration::from_mins(1);
+pub(crate) const RETRY_TIME: Duration = Duration::from_mins(1);
 
 /// An object that a walk has found.
 #[derive(Debug, Deserialize, Serialize)]
@@ -32,9 +32,14 @@ pub(crate) struct WalkItem {
 /// A walk between two steps. Dropping it removes its progress bar.
 pub(crate) struct Walk<'c> {
     steps: Steps<'c>,
-    /// Counts the objects after the first step, for the length of a visible progress bar.
+    progress: ClassProgress<'c>,
+}
+
+/// The progress bar of a pass over all objects of a class. Dropping it removes the bar.
+pub(crate) struct ClassProgress<'c> {
+    /// Counts the objects after the first step, for the length of a visible bar.
     counting: Option<Steps<'c>>,
-    progress: ProgressBar,
+    bar: ProgressBar,
 }
 
 /// The requests of one walk.
@@ -55,21 +60,16 @@ impl<'c> Walk<'c> {
         conditions: &'c [String],
         query: impl Serialize,
     ) -> Self {
-        let progress = output::step_progress("objects", 0);
-        let counting = Steps::new(client, class, &[], json!({ "count": true }));
         Self {
             steps: Steps::new(client, class, conditions, query),
-            counting: (!progress.is_hidden()).then_some(counting),
-            progress,
+            progress: ClassProgress::new(client, class),
         }
     }
 
     /// Begins after the object with this id, which need not exist. The empty id skips nothing.
     pub(crate) fn after_id(mut self, id: &str) -> Self {
         self.steps.after_id = Some(id.to_owned());
-        if let Some(counting) = &mut self.counting {
-            counting.after_id = Some(id.to_owned());
-        }
+        self.progress.begin_after(id);
         self
     }
 
@@ -86,7 +86,7 @@ impl<'c> Walk<'c> {
 
     /// The bar, above which a message must be printed.
     pub(crate) fn progress(&self) -> &ProgressBar {
-        &self.progress
+        &self.progress.bar
     }
 
     /// Returns the matches of the next step in the order of their ids, which can be none. `None`
@@ -117,23 +117,49 @@ impl<'c> Walk<'c> {
     async fn step(&mut self) -> Result<Option<Box<RawValue>>> {
         // The first step comes before the count, so that an invalid query fails at once.
         let step = self.steps.next().await?;
-        let progress = &self.progress;
-        while let Some(counting) = self.counting.as_mut().filter(|it| !it.is_over)
-            && !self.steps.is_over
-        {
-            progress.set_length(counting.next().await?.examined);
-        }
-        progress.set_position(step.examined);
-        if progress.length() < Some(step.examined) {
-            progress.set_length(step.examined);
-        }
+        self.progress
+            .show(step.examined, self.steps.is_over)
+            .await?;
         Ok(step.result)
     }
 }
 
-impl Drop for Walk<'_> {
+impl<'c> ClassProgress<'c> {
+    pub(crate) fn new(client: &'c Client, class: &'c ClassName) -> Self {
+        let bar = output::step_progress("objects", 0);
+        let counting = Steps::new(client, class, &[], json!({ "count": true }));
+        Self {
+            counting: (!bar.is_hidden()).then_some(counting),
+            bar,
+        }
+    }
+
+    /// Counts only the objects after this id.
+    pub(crate) fn begin_after(&mut self, id: &str) {
+        if let Some(counting) = &mut self.counting {
+            counting.after_id = Some(id.to_owned());
+        }
+    }
+
+    /// Shows that the pass has `examined` so many objects. The first call counts all objects, unless
+    /// the pass `is_over`.
+    pub(crate) async fn show(&mut self, examined: u64, is_over: bool) -> Result<()> {
+        while let Some(counting) = self.counting.as_mut().filter(|it| !it.is_over)
+            && !is_over
+        {
+            self.bar.set_length(counting.next().await?.examined);
+        }
+        self.bar.set_position(examined);
+        if self.bar.length() < Some(examined) {
+            self.bar.set_length(examined);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for ClassProgress<'_> {
     fn drop(&mut self) {
-        self.progress.finish_and_clear();
+        self.bar.finish_and_clear();
     }
 }
 

@@ -21,6 +21,7 @@ pub mod dependencies;
 pub mod egress;
 pub mod error;
 pub mod events;
+pub mod export_line;
 pub mod float;
 pub mod future;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub mod mcp;
 pub mod ordered_text;
 pub mod path_segment;
 pub mod plain_json;
+pub mod portable_json;
 pub mod printable;
 pub mod rate_limits;
 pub mod read_set;

@@ -8,6 +8,7 @@ pub(crate) mod async_id;
 pub(crate) mod bulk_write;
 pub(crate) mod call;
 pub(crate) mod call_document;
+pub(crate) mod export;
 pub(crate) mod fields;
 pub(crate) mod guest_headers;
 pub(crate) mod json_query;

@@ -11,7 +11,7 @@ use axum::Router;
 use axum::routing::{any, get};
 use oprc_types::access::Action;
 use oprc_types::indexes::QueryRequest;
-use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, WALK_REQUEST_BYTES_MAX};
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, PAGE_BYTES_MAX, WALK_REQUEST_BYTES_MAX};
 use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
@@ -28,7 +28,7 @@ use crate::layers::Layers;
 use crate::limits::Load;
 use crate::rest::calls::{asynchronous, invoke, readonly};
 use crate::rest::class_http::serve;
-use crate::rest::objects::{fields, query, whole};
+use crate::rest::objects::{export, fields, query, whole};
 use crate::rest::{console, probes, wit};
 use crate::state::GatewayState;
 use crate::{grpc, logs, mcp, openapi, web_socket};
@@ -112,6 +112,8 @@ fn objects(table: Table) -> Table {
         .with_body(Some(QueryRequest::JSON_BYTES_MAX))
         .route("walk objects", READ, routes!(query::walk))
         .with_body(Some(WALK_REQUEST_BYTES_MAX))
+        .route("export objects", READ, routes!(export::page))
+        .with_body(Some(PAGE_BYTES_MAX))
         .route("read object", READ, routes!(whole::read))
         .route("replace object", WRITE, routes!(whole::replace))
         .route("replace objects of", WRITE, routes!(whole::replace_many))

@@ -8,6 +8,7 @@ pub(crate) mod async_calls;
 pub(crate) mod cancel_call;
 mod checks;
 pub(crate) mod class_http;
+pub(crate) mod export_objects;
 pub(crate) mod find_output;
 pub(crate) mod invoke;
 pub(crate) mod query_objects;

@@ -21,7 +21,7 @@ use crate::executor::TurnExecutor;
 use crate::grid::guarded_reads::GuardedRead;
 use crate::grid::read_consistency::{confirm_object_read, confirm_read};
 use crate::turn::lifetime::Lifetime;
-use crate::turn::object_location::check_class;
+use crate::turn::object_location::{ObjectLocation, check_class};
 
 /// How a read is to be done.
 #[derive(Debug, Clone, Copy)]
@@ -49,6 +49,43 @@ pub(crate) struct ObjectSnapshot {
 }
 
 impl ObjectSnapshot {
+    /// `head` is the object's head from `reader`.
+    pub(super) fn new(
+        reader: Reader,
+        location: &ObjectLocation,
+        object: ObjectId,
+        head: Head,
+    ) -> Self {
+        Self {
+            reader,
+            class: location.class,
+            object,
+            now_ms: location.partition.now_ms(),
+            lifetime: Lifetime::of(location),
+            head,
+            stale_ms: None,
+        }
+    }
+
+    /// The fields in `range`. With `counts_timers`, the last page has the number of timers.
+    pub(super) fn page(
+        &self,
+        range: FieldRange<'_>,
+        counts_timers: bool,
+    ) -> Result<FieldPage, OdgmError> {
+        let (items, more) = self.fields(range)?;
+        let count_timers = || self.reader.guest_timers(self.class, &self.object);
+        Ok(FieldPage {
+            timers: (counts_timers && !more).then(count_timers).transpose()?,
+            tag: self.head.tag,
+            expires_at_ms: self.field_times(&items)?,
+            object_expires_at_ms: self.object_time()?,
+            items,
+            more,
+            stale_ms: self.stale_ms,
+        })
+    }
+
     fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, OdgmError> {
         let Self { reader, head, .. } = self;
         reader.live_field(self.class, &self.object, head, key.as_str(), self.now_ms)
@@ -123,13 +160,8 @@ pub(crate) async fn object_snapshot(
     let head = reader.head(class, &object)?.ok_or_else(absent)?;
     partition.count_call(Duration::ZERO, None);
     Ok(ObjectSnapshot {
-        reader,
-        class,
-        now_ms: location.partition.now_ms(),
-        lifetime: Lifetime::of(&location),
-        object,
-        head,
         stale_ms: permission.stale_ms,
+        ..ObjectSnapshot::new(reader, &location, object, head)
     })
 }
 
@@ -268,23 +300,7 @@ pub(crate) async fn list_fields(
         items: limit,
         bytes: PAGE_BYTES_MAX,
     };
-    let (items, more) = snapshot.fields(range)?;
-    let count_timers = || {
-        snapshot
-            .reader
-            .guest_timers(snapshot.class, &snapshot.object)
-    };
-    Ok(FieldPage {
-        timers: (list.counts_timers && !more)
-            .then(count_timers)
-            .transpose()?,
-        tag: snapshot.head.tag,
-        expires_at_ms: snapshot.field_times(&items)?,
-        object_expires_at_ms: snapshot.object_time()?,
-        items,
-        more,
-        stale_ms: snapshot.stale_ms,
-    })
+    Ok(snapshot.page(range, list.counts_timers)?)
 }
 
 /// Reads a page of a class's objects in one partition.

@@ -34,6 +34,7 @@ use crate::requests::administration::{change_catalog, read_config, unknown_chang
 use crate::requests::async_calls::{read_invocation, submit};
 use crate::requests::cancel_call::cancel_call;
 use crate::requests::class_http::{begin_upload, handle_http};
+use crate::requests::export_objects::export_objects;
 use crate::requests::find_output::find_output;
 use crate::requests::invoke::{callee, invoke};
 use crate::requests::query_objects::{count_objects, query_objects};
@@ -122,6 +123,9 @@ impl Server {
             {
                 let detail = "this host has not caught up with the catalog since its start";
                 return Err(Problem::not_run(Code::Unavailable, detail));
+            }
+            Op::ExportObjects(export) => {
+                answer_to(&export)(export_objects(turns, &export, deadline).await?)
             }
             Op::ReadActivity(read) => {
                 answer_to(&read)(read_activity(turns, odgm.partitions()).await?)
@@ -352,6 +356,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         ),
         Op::ListFields(list) => ("list fields of", object(&list.class, &list.object)),
         Op::ListObjects(list) => ("list objects of", list.class.clone()),
+        Op::ExportObjects(export) => ("export", export.class.clone()),
         Op::QueryObjects(query) => ("query", query.class.clone()),
         Op::CountObjects(query) => ("count", query.class.clone()),
         Op::PutChunk(_) => ("upload", "a component".to_owned()),

@@ -12,6 +12,7 @@
 //! [`apply`] changes objects and moves them between the forms. The [`reader`] hides the difference.
 
 pub(crate) mod apply;
+pub(crate) mod class_snapshot;
 pub(crate) mod collections;
 #[cfg(test)]
 mod collections_tests;

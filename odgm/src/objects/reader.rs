@@ -35,7 +35,7 @@ const SKIPPED_BYTES_MAX: usize = 8 * MIB;
 
 /// Sorts after the hidden records of an object, and before the keys of all fields: see
 /// `field_times.rs` and `collections.rs`.
-const AFTER_HIDDEN_RECORDS: &str = "\u{3}";
+pub(super) const AFTER_HIDDEN_RECORDS: &str = "\u{3}";
 
 /// Reads one partition.
 ///
@@ -465,7 +465,7 @@ impl Reader {
 }
 
 /// A key after all records of an object and before those of the next one.
-fn end_of_object(space: KeySpace, class: ClassId, object: &str) -> Vec<u8> {
+pub(super) fn end_of_object(space: KeySpace, class: ClassId, object: &str) -> Vec<u8> {
     let mut key = space.object_prefix(class, object);
     key.push(u8::MAX);
     key

@@ -11,6 +11,7 @@ pub(crate) mod admission;
 mod awaited_calls;
 mod batch_proposer;
 mod bytes_in_flight;
+mod class_snapshots;
 mod commit_growth;
 mod commit_work;
 pub(crate) mod conflicts;

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use oprc_types::wire::{ObjectEntry, QueryMatch};
+use oprc_types::wire::{ExportedObject, ObjectEntry, QueryMatch};
 
 /// An item of a listing. Items of all partitions are in the order of their positions.
 pub trait ListingItem {
@@ -37,6 +37,18 @@ impl ListingItem for ObjectEntry {
 
     fn position(&self) -> &String {
         &self.id
+    }
+}
+
+impl ListingItem for ExportedObject {
+    type Position = String;
+
+    fn position(&self) -> &String {
+        &self.id
+    }
+
+    fn value_bytes(&self) -> usize {
+        self.id.len() + self.line.as_ref().map_or(0, Bytes::len)
     }
 }
 

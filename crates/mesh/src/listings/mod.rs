@@ -17,6 +17,6 @@ pub use coordinator::{Found, Outcome, PlannedQuery};
 pub use listing_merge::ListingItem;
 pub use merged_pages::{ItemPage, PARALLEL_QUERIES_MAX, PartialAnswer, Staleness, merge_pages};
 pub use query_count::Total;
-pub use query_fan_out::{QueryAnswer, find_page, partition_sets, read_partitions};
+pub use query_fan_out::{QueryAnswer, find_page, partition_sets, read_partitions, read_set};
 pub use query_hosts::{Isolation, QueryHosts, end_sessions, in_own_session};
 pub use session::{Contention, Session, new_session_id};

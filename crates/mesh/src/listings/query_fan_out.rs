@@ -11,11 +11,11 @@ use bytes::Bytes;
 use oprc_types::catalog::Grid;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{GroupId, PartitionId};
-use oprc_types::wire::{QueryCount, QueryMatch, QueryObjects, QueryPage};
+use oprc_types::wire::{ExportPage, QueryCount, QueryMatch, QueryObjects, QueryPage};
 
 use super::merged_pages::{ItemPage, PartialAnswer, merge_pages};
 
-/// The answer of a host to [`QueryObjects`].
+/// The answer of a host that has read several partitions of one group.
 pub trait QueryAnswer {
     /// See [`QueryPage::skipped`].
     fn skipped(&self) -> &[PartitionId];
@@ -28,6 +28,12 @@ impl QueryAnswer for QueryPage {
 }
 
 impl QueryAnswer for QueryCount {
+    fn skipped(&self) -> &[PartitionId] {
+        &self.skipped
+    }
+}
+
+impl QueryAnswer for ExportPage {
     fn skipped(&self) -> &[PartitionId] {
         &self.skipped
     }
@@ -68,18 +74,42 @@ where
     E: From<Problem>,
     F: Future<Output = Result<A, E>>,
 {
+    let set = mem::take(&mut query.partitions);
+    let send = move |first, partitions| {
+        let query = QueryObjects {
+            partitions,
+            ..query.clone()
+        };
+        send(first, query)
+    };
+    read_set(set, send).await
+}
+
+/// Like [`read_partitions`], for any request. `send` gets the partition whose host must receive the
+/// request, and all partitions that the request must name.
+///
+/// # Errors
+/// Those of [`read_partitions`].
+pub async fn read_set<A, E, F>(
+    mut set: Vec<PartitionId>,
+    send: impl Fn(PartitionId, Vec<PartitionId>) -> F,
+) -> Result<Vec<PartialAnswer<A>>, E>
+where
+    A: QueryAnswer,
+    E: From<Problem>,
+    F: Future<Output = Result<A, E>>,
+{
     let mut parts = Vec::new();
-    while let Some(&first) = query.partitions.first() {
-        let answer = send(first, query.clone()).await?;
-        let (skipped, partitions): (Vec<PartitionId>, Vec<PartitionId>) =
-            mem::take(&mut query.partitions)
-                .into_iter()
-                .partition(|partition| answer.skipped().contains(partition));
+    while let Some(&first) = set.first() {
+        let answer = send(first, set.clone()).await?;
+        let (skipped, partitions): (Vec<PartitionId>, Vec<PartitionId>) = set
+            .into_iter()
+            .partition(|partition| answer.skipped().contains(partition));
         if partitions.is_empty() {
             let detail = format!("a host has read none of the partitions {skipped:?} for a query");
             return Err(Problem::new(Code::Internal, detail).into());
         }
-        query.partitions = skipped;
+        set = skipped;
         parts.push(PartialAnswer { partitions, answer });
     }
     Ok(parts)

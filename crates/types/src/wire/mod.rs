@@ -19,6 +19,7 @@ mod deployments;
 mod empty;
 mod envelope;
 mod events;
+mod export;
 mod grids;
 mod guest_logs;
 mod health;
@@ -78,6 +79,7 @@ pub use events::{
     Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, LostValues, ObjectAction,
     OutputStart, ReadEvents,
 };
+pub use export::{ExportObjects, ExportPage, ExportedObject};
 pub use grids::{ChangeGrid, CreateGrid, GridChange, RemoveGrid, UpdateGrid};
 pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
 pub use health::{ConditionKind, Health, HealthCondition, Severity};

@@ -18,6 +18,7 @@ use super::deployments::{
 };
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
+use super::export::{ExportObjects, ExportPage};
 use super::grids::ChangeGrid;
 use super::guest_logs::{LogPage, ReadLogs};
 use super::host_to_host::{PeerRequest, PeerResponse};
@@ -67,6 +68,9 @@ pub enum Op {
     /// List one page of the objects of a class in one partition.
     #[prost(message, tag = "15")]
     ListObjects(ListObjects),
+    /// Read one page of an export from the partitions of one group. `Feature::ObjectCopies`.
+    #[prost(message, tag = "141")]
+    ExportObjects(ExportObjects),
     /// Upload a chunk of a component to the host.
     #[prost(message, tag = "16")]
     PutChunk(PutChunk),
@@ -300,6 +304,9 @@ pub enum Answer {
     /// Of [`Op::ListObjects`].
     #[prost(message, tag = "15")]
     Objects(ObjectPage),
+    /// Of [`Op::ExportObjects`]. `Feature::ObjectCopies`.
+    #[prost(message, tag = "141")]
+    Exported(ExportPage),
     /// Of [`Op::PutChunk`].
     #[prost(message, tag = "16")]
     ChunkStored(ChunkStored),

@@ -395,6 +395,7 @@ impl FakeHost {
                 })
             }
             Op::CountObjects(_) => Answer::Counted(QueryCount::default()),
+            Op::ExportObjects(_) => Answer::Exported(oprc_types::wire::ExportPage::default()),
             Op::ListWork(_) => Answer::Work(WorkPage::default()),
             Op::ChangeWork(_) => Answer::WorkChanged(WorkChanged {
                 count: 2,

@@ -1,5 +1,8 @@
 //! `oprc class export`: writes the objects of a class in the order of their ids.
 //!
+//! The server sends most objects in pages of finished lines. It only names the other objects, such
+//! as large ones, and the export reads their fields page by page.
+//!
 //! A file gets its name when it is complete. Until then it is its own checkpoint: `--resume` cuts
 //! it after the last whole object, and goes on with the next id.
 //!
@@ -12,25 +15,29 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
+use oprc_gateway::documents::{ExportListing, ExportRequest};
 use oprc_types::id::ClassName;
-use oprc_types::limits::MIB;
+use oprc_types::limits::{KIB, MIB};
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::format::FileFormat;
 use super::left_out::LeftOut;
-use super::line::Line;
+use super::line::{Line, ObjectLines};
 use super::selection::{name_suffix, read_match};
 use super::table::{DeclaredState, OBJECT_BYTES_MAX, write_table};
 use crate::arguments::address::class_path;
-use crate::client::Client;
+use crate::client::{ClassProgress, Client, STEP_RETRY_TIME, is_passing, parse_json, retried};
 use crate::commands::class::describe::read_class;
 use crate::commands::selection::{Selection, SelectionArgs};
 use crate::failure::{Failure, Result, cannot_create, cannot_read};
 use crate::terminal::message;
 use crate::terminal::output::counted;
 
-/// Objects that are read at the same time.
+/// Objects without a line in their page that are read at the same time.
 const CONCURRENT_OBJECTS: usize = 16;
+/// Size of the buffer of the output.
+const BUFFER_BYTES: usize = 256 * KIB;
 
 /// `oprc class export`.
 #[derive(Debug, Args)]
@@ -187,47 +194,114 @@ impl Export<'_> {
 
     /// Writes the objects that follow `done`, as JSON Lines.
     async fn write_lines(&self, done: &Checkpoint, out: impl Write) -> Result<Summary> {
-        let (client, class) = (self.client, self.class);
-        let mut out = BufWriter::new(out);
-        let mut exported = done.objects;
-        let mut left_out = LeftOut::default();
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+        let mut summary = Summary {
+            exported: done.objects,
+            left_out: LeftOut::default(),
+            warnings: Vec::new(),
+        };
         if done.objects > 0 {
-            left_out.add_timers(None);
+            summary.left_out.add_timers(None);
         }
-        let mut walk = self.selection.walk_after(&done.last_id);
-        while let Some(items) = walk.next_items().await? {
-            let reads = items.iter().map(|item| read_match(&self.selection, item));
-            let mut reads = stream::iter(reads).buffered(CONCURRENT_OBJECTS);
-            while let Some(read) = reads.next().await {
-                let Some(object) = read? else { continue };
-                let id = &object.lines.id;
-                if object.lines.is_unfinished {
-                    return Err(Failure::Unsuccessful(
-                        format!("{class}/{id} is imported only in part"),
-                        "repeat its import, or delete it",
-                    ));
+
+        if self.selection.has_conditions() {
+            let mut walk = self.selection.walk_after(&done.last_id);
+            while let Some(items) = walk.next_items().await? {
+                let mut has_more = !items.is_empty();
+                let mut request = ExportRequest {
+                    after_id: None,
+                    versions: Some(items.into_iter().map(|it| (it.id, it.version)).collect()),
+                };
+                while has_more {
+                    has_more = self
+                        .write_page(&mut request, &mut out, &mut summary)
+                        .await?;
                 }
-                if self.table.is_some() && object.lines.bytes > OBJECT_BYTES_MAX {
-                    let mib = OBJECT_BYTES_MAX / MIB;
-                    return Err(Failure::Unsuccessful(
-                        format!("{class}/{id} has more than {mib} MiB, which a row cannot hold"),
-                        "export to a .jsonl file, or leave the object out with --where",
-                    ));
-                }
-                object.lines.copy_to(&mut out)?;
-                left_out.add_timers(object.timers);
-                exported += 1;
+            }
+        } else {
+            let mut progress = ClassProgress::new(self.client, self.class);
+            progress.begin_after(&done.last_id);
+            let mut has_more = true;
+            let mut request = ExportRequest {
+                after_id: Some(done.last_id.clone()),
+                versions: None,
+            };
+            while has_more {
+                has_more = self
+                    .write_page(&mut request, &mut out, &mut summary)
+                    .await?;
+                progress
+                    .show(summary.exported - done.objects, !has_more)
+                    .await?;
             }
         }
         out.flush()?;
 
         // If the class was removed meanwhile, its last objects have only seemed to be deleted.
-        check_class(client, class).await?;
-        Ok(Summary {
-            exported,
-            left_out,
-            warnings: Vec::new(),
-        })
+        check_class(self.client, self.class).await?;
+        Ok(summary)
+    }
+
+    /// Writes the objects of one page, and lets `request` name the next page. Returns whether there
+    /// is one.
+    async fn write_page(
+        &self,
+        request: &mut ExportRequest,
+        out: &mut impl Write,
+        summary: &mut Summary,
+    ) -> Result<bool> {
+        let post = self.client.post(&class_path(self.class, &["export"]));
+        let post = post.json(&*request);
+        let response = retried(STEP_RETRY_TIME, is_passing, || post.send()).await?;
+        let page: ExportListing<'_> = parse_json(&response.body)?;
+
+        let is_id = |item: &RawValue| item.get().starts_with('"');
+        let ids = page.items.iter().filter(|item| is_id(item));
+        let ids = ids.map(|id| parse_json(id.get().as_bytes()));
+        let ids: Vec<String> = ids.collect::<Result<_>>()?;
+        let versions = request.versions.as_ref();
+        let reads = ids.iter().map(|id| {
+            let matching = versions.and_then(|all| all.get(id).copied());
+            read_match(&self.selection, id, matching)
+        });
+        let mut reads = stream::iter(reads).buffered(CONCURRENT_OBJECTS);
+
+        for item in &page.items {
+            if !is_id(item) {
+                out.write_all(item.get().as_bytes())?;
+                out.write_all(b"\n")?;
+            } else if let Some(object) = reads.next().await.transpose()?.flatten() {
+                self.check_object(&object.lines)?;
+                object.lines.copy_to(out)?;
+                summary.left_out.add_timers(object.timers);
+            } else {
+                continue;
+            }
+            summary.exported += 1;
+        }
+        drop(reads);
+        summary.left_out.add_timers(Some(page.timers));
+        request.after_id = page.next;
+        Ok(request.after_id.is_some())
+    }
+
+    /// Fails for an object that the export cannot contain. A page has no line for such an object.
+    fn check_object(&self, lines: &ObjectLines) -> Result<()> {
+        let (class, id) = (self.class, &lines.id);
+        if lines.is_unfinished {
+            return Err(Failure::Unsuccessful(
+                format!("{class}/{id} is imported only in part"),
+                "repeat its import, or delete it",
+            ));
+        }
+        if self.table.is_some() && lines.bytes > OBJECT_BYTES_MAX {
+            let mib = OBJECT_BYTES_MAX / MIB;
+            return Err(Failure::Unsuccessful(
+                format!("{class}/{id} has more than {mib} MiB, which a row cannot hold"),
+                "export to a .jsonl file, or leave the object out with --where",
+            ));
+        }
+        Ok(())
     }
 }
 

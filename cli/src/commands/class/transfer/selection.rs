@@ -7,7 +7,7 @@ use oprc_types::id::ObjectId;
 use serde_json::value::RawValue;
 
 use super::reader::{ObjectCopy, read_object, send_retried};
-use crate::client::{WalkItem, parse_json};
+use crate::client::parse_json;
 use crate::commands::selection::{Matches, Selection};
 use crate::failure::{Failure, Result};
 
@@ -24,28 +24,29 @@ pub(super) fn name_suffix(selection: &Selection<'_>) -> String {
     format!(".{:016x}", hasher.finish())
 }
 
-/// Reads an object that the walk has found. `None` if it is deleted or no longer matches.
+/// Reads an object that the export has found. `matching` is a version that has met the conditions.
+/// `None` if the object is deleted or no longer matches.
 ///
 /// An object that changes around each of the [`ATTEMPTS`] is returned if it has matched both
 /// before and after the last read.
 pub(super) async fn read_match(
     selection: &Selection<'_>,
-    item: &WalkItem,
+    id: &str,
+    mut matching: Option<u64>,
 ) -> Result<Option<ObjectCopy>> {
-    let id = ObjectId::parse(&item.id).map_err(Failure::unexpected)?;
-    let mut matching = item.version;
+    let id = ObjectId::parse(id).map_err(Failure::unexpected)?;
     let mut copy = None;
     for _ in 0..ATTEMPTS {
         copy = read_object(selection.client, selection.class, &id).await?;
         let Some(read) = &copy else { break };
         let is_read = |version: u64| version_in(&read.etag) == Some(version);
-        if !selection.has_conditions() || is_read(matching) {
+        if !selection.has_conditions() || matching.is_some_and(is_read) {
             break;
         }
         match matching_version(selection, &id).await? {
             None => return Ok(None),
             Some(version) if is_read(version) => break,
-            Some(version) => matching = version,
+            Some(version) => matching = Some(version),
         }
     }
     Ok(copy)

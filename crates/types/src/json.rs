@@ -183,7 +183,10 @@ pub enum ReservedKey<'a> {
 
 /// Checks a JSON text for a reserved key.
 pub fn reserved_key(text: &str) -> ReservedKey<'_> {
-    if !text.trim_ascii_start().starts_with('{') {
+    // Most objects need no parser: their first key begins with neither `$` nor an escape.
+    let members = text.trim_ascii_start().strip_prefix('{');
+    let first_key = members.and_then(|members| members.trim_ascii_start().strip_prefix('"'));
+    if !first_key.is_some_and(|key| key.starts_with(['$', '\\'])) {
         return ReservedKey::None;
     }
     serde_json::from_str(text).map_or(ReservedKey::None, |CheckedObject(key)| key)

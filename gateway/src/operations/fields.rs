@@ -2,7 +2,9 @@
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
+use oprc_types::json::{write_string, write_value};
 use oprc_types::limits::FIELD_KEY_BYTES_MAX;
+use oprc_types::portable_json::write_exact;
 use oprc_types::version::Feature;
 use oprc_types::wire::{Consistency, FieldPage, FieldRead, ListFields, ReadField};
 use serde::{Deserialize, Serialize};
@@ -11,7 +13,7 @@ use utoipa::ToSchema;
 use super::object_json::FieldValue;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::http::{Listing, ListingKind, Page};
+use crate::http::{ListingKind, Page, page_token};
 
 /// A field of an object.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -40,27 +42,59 @@ pub struct FieldListing {
     pub timers: Option<u64>,
 }
 
-impl FieldListing {
-    /// # Errors
-    /// Those of `to_json`, which converts each value.
-    pub(crate) fn new(page: &FieldPage, to_json: fn(&[u8]) -> Result<FieldValue>) -> Result<Self> {
-        let items = page.items.iter().map(|field| {
-            to_json(&field.value).map(|value| FieldDocument {
-                expires_at_ms: page.expires_at_ms.get(&field.key).copied(),
-                key: field.key.clone(),
-                value,
-            })
-        });
-        let items = items.collect::<Result<_, _>>()?;
+/// The size of a [`FieldDocument`] in JSON, without its key and its value.
+const FIELD_SYNTAX_BYTES: usize = 20;
+/// The usual size of a [`FieldListing`] in JSON, without its items.
+const LISTING_SYNTAX_BYTES: usize = 128;
 
-        let position = |last: &FieldDocument| last.key.clone();
-        let Listing { items, next } = Listing::page(ListingKind::Field, items, page.more, position);
-        Ok(Self {
-            items,
-            next,
-            object_expires_at_ms: page.object_expires_at_ms,
-            timers: page.timers,
-        })
+/// Writes a page as a [`FieldListing`]. With `is_exact`, each value keeps all its bytes.
+pub(crate) fn listing_json(page: &FieldPage, is_exact: bool) -> Vec<u8> {
+    let sizes = (page.items.iter()).map(|it| it.key.len() + it.value.len() + FIELD_SYNTAX_BYTES);
+    let mut out = Vec::with_capacity(sizes.sum::<usize>() + LISTING_SYNTAX_BYTES);
+    out.extend_from_slice(b"{\"items\":[");
+    for (at, field) in page.items.iter().enumerate() {
+        if at > 0 {
+            out.push(b',');
+        }
+        out.extend_from_slice(b"{\"key\":");
+        write_string(&mut out, &field.key);
+        out.extend_from_slice(b",\"value\":");
+        if is_exact {
+            write_exact(&mut out, &field.value);
+        } else {
+            write_trimmed(&mut out, &field.value);
+        }
+        let expires_at_ms = page.expires_at_ms.get(&field.key).copied();
+        write_member(&mut out, "expires_at_ms", expires_at_ms);
+        out.push(b'}');
+    }
+
+    out.extend_from_slice(b"],\"next\":");
+    match page.items.last() {
+        Some(last) if page.more => {
+            write_string(&mut out, &page_token::encode(ListingKind::Field, &last.key));
+        }
+        _ => out.extend_from_slice(b"null"),
+    }
+    write_member(&mut out, "object_expires_at_ms", page.object_expires_at_ms);
+    write_member(&mut out, "timers", page.timers);
+    out.push(b'}');
+    out
+}
+
+/// Writes a value without the white space around its JSON text.
+fn write_trimmed(out: &mut Vec<u8>, value: &[u8]) {
+    let start = out.len();
+    write_value(out, value);
+    out.truncate(out.trim_ascii_end().len());
+    let text_start = out.len() - out[start..].trim_ascii_start().len();
+    out.drain(start..text_start);
+}
+
+/// Writes a further member of an object, if it has a value.
+fn write_member(out: &mut Vec<u8>, name: &str, value: Option<u64>) {
+    if let Some(value) = value {
+        out.extend_from_slice(format!(",\"{name}\":{value}").as_bytes());
     }
 }
 
@@ -123,4 +157,49 @@ pub(crate) async fn fetch_page(
     };
     let target = Target::object_read(class, object, consistency);
     context.call(target, Idempotency::Safe, operation).await
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use oprc_types::wire::Field;
+
+    use super::*;
+
+    #[test]
+    fn listing_has_the_json_of_its_document() {
+        let field = |(key, value): (&str, &'static [u8])| Field {
+            key: key.into(),
+            value: value.into(),
+        };
+        let fields: [(&str, &[u8]); 3] = [("a\"", b" [1, 2]\n"), ("b", b" x "), ("c", b"\xff")];
+        let page = FieldPage {
+            items: fields.map(field).into(),
+            more: true,
+            expires_at_ms: [("b".into(), 7)].into(),
+            object_expires_at_ms: Some(8),
+            timers: Some(0),
+            ..FieldPage::default()
+        };
+        for (is_exact, first) in [(false, "[1, 2]"), (true, r#"{"$text":" [1, 2]\n"}"#)] {
+            let json = listing_json(&page, is_exact);
+            let listing: FieldListing = serde_json::from_slice(&json).unwrap();
+            assert_eq!(serde_json::to_vec(&listing).unwrap(), json);
+
+            let values: Vec<_> = listing.items.iter().map(|it| it.value.0.get()).collect();
+            assert_eq!(
+                values,
+                [first, r#"{"$text":" x "}"#, r#"{"$base64":"/w=="}"#]
+            );
+            assert_eq!(listing.items[1].expires_at_ms, Some(7));
+            assert_eq!(
+                (listing.object_expires_at_ms, listing.timers),
+                (Some(8), Some(0))
+            );
+            let after = page_token::decode(ListingKind::Field, &listing.next.unwrap());
+            assert_eq!(after.unwrap(), "c");
+        }
+        let empty = listing_json(&FieldPage::default(), false);
+        assert_eq!(empty, br#"{"items":[],"next":null}"#);
+    }
 }

@@ -20,11 +20,10 @@ use bytes::Bytes;
 use oprc_types::error::{Code, excerpt};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::json;
-use oprc_types::json::{JsonMembers, ReservedKey, reserved_key, write_value};
+use oprc_types::json::{JsonMembers, ReservedKey, reserved_key};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use oprc_types::wire::{Field, FieldWrite, WriteObject};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -35,30 +34,6 @@ use crate::error::{ApiError, Result};
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(value_type = Value)]
 pub struct FieldValue(pub Box<RawValue>);
-
-impl FieldValue {
-    /// # Errors
-    /// `internal` if the gateway wrote invalid JSON.
-    pub(crate) fn new(value: &[u8]) -> Result<Self> {
-        raw_json(|out| write_value(out, value)).map(Self)
-    }
-
-    /// Like [`Self::new`], but JSON that is not [portable](is_portable) becomes `$text`.
-    pub(crate) fn exact(value: &[u8]) -> Result<Self> {
-        match str::from_utf8(value) {
-            Ok(text) if !is_portable(text) => raw_json(|out| json::write_text(out, text)).map(Self),
-            _ => Self::new(value),
-        }
-    }
-}
-
-/// Whether a text is JSON that keeps all its bytes inside a document of one line, and that strict
-/// parsers accept. These refuse unpaired surrogates, deep nesting and numbers beyond a double.
-fn is_portable(text: &str) -> bool {
-    text.trim_ascii() == text
-        && !text.contains(['\n', '\r'])
-        && serde_json::from_str::<Value>(text).is_ok()
-}
 
 /// An object with all its fields.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -96,12 +71,8 @@ impl<'a> ObjectDocument<'a> {
 /// `internal` if the gateway wrote invalid JSON.
 pub(crate) fn field_map(fields: &[Field]) -> Result<Box<RawValue>> {
     let pairs = fields.iter().map(|field| (&*field.key, &*field.value));
-    raw_json(|out| json::write_fields(out, pairs))
-}
-
-fn raw_json(write: impl FnOnce(&mut Vec<u8>)) -> Result<Box<RawValue>> {
     let mut out = Vec::new();
-    write(&mut out);
+    json::write_fields(&mut out, pairs);
     serde_json::from_slice(&out)
         .map_err(|error| ApiError::new(Code::Internal, format!("the fields of an object: {error}")))
 }
@@ -324,6 +295,8 @@ fn malformed_form(key: &str, reason: &str, kind: WriteKind) -> ApiError {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use oprc_types::json::write_value;
+    use oprc_types::portable_json::write_exact;
     use proptest::prelude::*;
     use serde::de::IgnoredAny;
 
@@ -502,9 +475,10 @@ mod tests {
         #[test]
         fn exact_value_reads_back_as_the_same_bytes(value in value(), end in "[ \n]?") {
             let value = [value, end.into_bytes()].concat();
-            let FieldValue(json) = FieldValue::exact(&value).unwrap();
-            prop_assert!(!json.get().contains('\n'));
-            prop_assert_eq!(from_json(json.get()), Some(value));
+            let mut json = Vec::new();
+            write_exact(&mut json, &value);
+            prop_assert!(!json.contains(&b'\n'));
+            prop_assert_eq!(from_json(str::from_utf8(&json).unwrap()), Some(value));
         }
 
         #[test]

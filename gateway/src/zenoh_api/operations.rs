@@ -17,9 +17,9 @@ use crate::http::{
 use crate::metrics::Protocol;
 use crate::operations::async_calls;
 use crate::operations::call::{InvocationRequest, MethodAddress};
-use crate::operations::fields::{self, FieldListing};
+use crate::operations::fields;
 use crate::operations::guest_headers::guest_headers;
-use crate::operations::object_json::{FieldValue, ObjectDocument, WriteKind};
+use crate::operations::object_json::{ObjectDocument, WriteKind};
 use crate::operations::objects::{self, DeferredDeletion, ObjectWrite};
 
 /// A query that has passed the access control and the limits.
@@ -103,7 +103,7 @@ impl AdmittedQuery<'_> {
         };
 
         let page = fields::fetch_page(self.context, self.class, object, &wanted, false).await?;
-        let text = reply::to_json(&FieldListing::new(&page, FieldValue::new)?)?;
+        let text = fields::listing_json(&page, false);
         reply::read(
             text.into(),
             JSON,

@@ -12,11 +12,10 @@ use super::whole::{ObjectPath, WriteParams, conditional};
 use crate::context::Context;
 use crate::error::Result;
 use crate::http::{
-    ConsistencyParam, IdempotencyKey, Json, ListingKind, OCTETS, Octets, Page, PageParams, Path,
+    ConsistencyParam, IdempotencyKey, JSON, ListingKind, OCTETS, Octets, Page, PageParams, Path,
     Query, ReadConditions, WriteCondition, bytes, etag,
 };
-use crate::operations::fields::{FieldListing, fetch, fetch_page};
-use crate::operations::object_json::FieldValue;
+use crate::operations::fields::{FieldListing, fetch, fetch_page, listing_json};
 use crate::operations::objects::{ObjectWrite, apply_write};
 
 type FieldAddress = (ClassName, ObjectId, FieldKey);
@@ -122,12 +121,8 @@ pub(crate) async fn list(
         consistency: consistency.get(),
         ..page.page(ListingKind::Field)?
     };
-    let page = fetch_page(&context, &class, &object, &wanted, exact == Some(true)).await?;
-    let to_json = if exact == Some(true) {
-        FieldValue::exact
-    } else {
-        FieldValue::new
-    };
-    let listing = FieldListing::new(&page, to_json)?;
-    conditional(&context, &headers, page.tag, page.stale_ms, Json(listing))
+    let is_exact = exact == Some(true);
+    let page = fetch_page(&context, &class, &object, &wanted, is_exact).await?;
+    let listing = bytes(JSON, listing_json(&page, is_exact));
+    conditional(&context, &headers, page.tag, page.stale_ms, listing)
 }

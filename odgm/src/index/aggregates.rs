@@ -245,7 +245,7 @@ impl<'q> Aggregator<'q> {
                 let content = object.value(field.key())?;
                 // The row of such an object has the value that its upgrade will store.
                 if object.is_outdated_in(&self.query.index)? {
-                    outdated.push(object.id);
+                    outdated.push(object.id()?);
                 }
                 let json = sorted_value(*field, content.as_deref()).json;
                 Ok(SortedValue { json, ..value })

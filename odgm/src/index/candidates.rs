@@ -71,7 +71,7 @@ impl<'q> Candidates<'q> {
         &mut self,
         partition: &'p QueriedPartition,
         row: &Row,
-        id: &str,
+        id: &'p str,
         is_used: bool,
     ) -> Result<Option<Match<'p>>, OdgmError> {
         let query = self.query;
@@ -92,7 +92,7 @@ impl<'q> Candidates<'q> {
         if (is_used || self.compare_values())
             && (object.is_outdated_in(&query.index)? || object.lacks_any(computed)?)
         {
-            self.outdated.push(object.id);
+            self.outdated.push(object.id()?);
             return Ok(None);
         }
         if self.compare_values() || query.aggregates.is_some() {

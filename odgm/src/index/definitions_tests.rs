@@ -549,6 +549,35 @@ fn first_lists_of_a_built_index_are_noticed() {
 }
 
 #[test]
+fn page_has_the_fields_of_its_snapshot() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let query = QueryObjects {
+        index: index("by-x", &["x"]),
+        fields: vec!["y".into()],
+        ..QueryObjects::default()
+    };
+    define(&state, 1, 1, std::slice::from_ref(&query.index));
+    build(&state, 2, rows(&state).0, &[], true);
+    let mut tag = create(&state, 3, "a", &[("x", "1"), ("y", "0")]);
+
+    // The long value makes the object large.
+    let values = ["1".to_owned(), "2".repeat(5_000), "3".to_owned()];
+    let mut readers = Vec::new();
+    for (position, value) in (4..).zip(&values) {
+        let write = commit("a", tag, Change::Merge, &[("y", Some(&**value))]);
+        tag = applied(&state, position, write);
+        readers.push(QueryReader::snapshot(ClassId(1), &state, &[]));
+    }
+    applied(&state, 7, commit("a", tag, Change::Delete, &[]));
+
+    for (reader, value) in readers.iter().zip(values) {
+        let page = reader.query(&query, 10).finish().unwrap().unwrap();
+        assert_eq!(page.items[0].fields[0].value, value);
+    }
+}
+
+#[test]
 fn query_sees_the_indexes_of_its_snapshot() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));

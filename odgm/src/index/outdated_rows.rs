@@ -17,13 +17,12 @@
 //! the object, and then finds that it needs the upgrade.
 
 use oprc_types::catalog::{Index, STATE_VERSION_FIELD, stored_state_version};
-use oprc_types::id::{ClassId, ObjectId};
+use oprc_types::id::ClassId;
 use rocksdb::WriteBatch;
 
 use super::keys::row_key;
 use crate::error::OdgmError;
 use crate::objects::CommittedState;
-use crate::objects::reader::Reader;
 use crate::records::{Head, PreparedRows};
 use crate::storage::ReplicaState;
 
@@ -89,21 +88,4 @@ pub(super) fn delete_prepared(
         batch.delete(key(&[PREPARED_SECTION]));
     }
     Ok(prepared)
-}
-
-impl Reader {
-    /// Whether an object is outdated in `index`.
-    pub(super) fn is_outdated_in(
-        &self,
-        index: &Index,
-        class: ClassId,
-        object: &ObjectId,
-        head: &Head,
-    ) -> Result<bool, OdgmError> {
-        if index.state_version == 0 {
-            return Ok(false);
-        }
-        let value = self.value(class, object, head, STATE_VERSION_FIELD)?;
-        Ok(is_outdated(version_in(value.as_deref()), index))
-    }
 }

@@ -147,6 +147,25 @@ impl Class {
 }
 
 #[test]
+fn each_query_finds_the_stale_objects_of_its_own_snapshot() {
+    let mut class = Class::of(&[]);
+    assert_eq!(class.find(1), (Ok(0), Ok(String::new())));
+
+    class.apply(&[class.writing("a", &[("old", Some("[1]"))])]);
+    assert_eq!(class.find(1), (Err("a".into()), Err("a".into())));
+    let before_upgrade = QueryReader::snapshot(CLASS, &class.state, &[]);
+
+    class.apply(&[class.upgrading("a", "[1]")]);
+    assert_eq!(class.find(1), (Ok(1), Ok("a".into())));
+    let query = QueryObjects {
+        index: index(),
+        ..QueryObjects::default()
+    };
+    let page = before_upgrade.query(&query, 10).finish();
+    assert!(matches!(page, Err(OdgmError::Outdated(_))));
+}
+
+#[test]
 fn query_needs_the_upgrades_of_stale_objects_and_of_those_that_it_returns() {
     let mut class = Class::of(&["a", "b", "c"]);
     assert_eq!(class.find(1), (Err("abc".into()), Err("abc".into())));

@@ -4,14 +4,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use oprc_types::catalog::Index;
+use oprc_types::catalog::{Index, STATE_VERSION_FIELD};
 use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::wire::{FieldWrite, Tag};
 
+use super::outdated_rows::{is_outdated, version_in};
 use super::rows::{ObjectWrite, keeps_fields};
 use crate::error::OdgmError;
+use crate::objects::field_times::parse_time;
 use crate::objects::reader::Reader;
-use crate::records::{Change, Head};
+use crate::records::{Change, ObjectRecord, TIME_PREFIX};
+use crate::storage::read_meter;
 
 /// A change of one object that is not applied yet.
 #[derive(Debug, Clone)]
@@ -64,43 +67,27 @@ pub(super) type OwnWrites = BTreeMap<String, PendingWrite>;
 
 /// An object as a query sees it: its stored state, below the uncommitted write if there is one.
 pub(super) struct QueriedObject<'a> {
-    reader: Reader,
-    class: ClassId,
-    pub(super) id: ObjectId,
+    /// Reads the fields of a large object.
+    pub(super) reader: &'a Reader,
+    pub(super) class: ClassId,
+    pub(super) id: &'a str,
     /// `None` if the write creates the object.
-    head: Option<Head>,
-    write: Option<&'a PendingWrite>,
+    pub(super) record: Option<ObjectRecord>,
+    pub(super) write: Option<&'a PendingWrite>,
     /// Fields that have expired at this time are absent.
-    now_ms: u64,
+    pub(super) now_ms: u64,
 }
 
-impl<'a> QueriedObject<'a> {
-    /// `None` if the object does not exist after its uncommitted write.
-    pub(super) fn read(
-        reader: &Reader,
-        own: &'a OwnWrites,
-        class: ClassId,
-        id: &str,
-        now_ms: u64,
-    ) -> Result<Option<Self>, OdgmError> {
-        let write = own.get(id);
-        let id = ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
-        let reader = reader.clone().pin(class, &id)?;
-        let head = reader.head(class, &id)?;
-        let exists = write.map_or(head.is_some(), |write| write.change != Change::Delete);
-        Ok(exists.then_some(Self {
-            reader,
-            class,
-            id,
-            head,
-            write,
-            now_ms,
-        }))
+impl QueriedObject<'_> {
+    /// The parsed id.
+    pub(super) fn id(&self) -> Result<ObjectId, OdgmError> {
+        ObjectId::parse(self.id).map_err(|error| OdgmError::corrupt("an index row", error))
     }
 
     /// The committed version.
     pub(super) fn tag(&self) -> Tag {
-        self.head.map_or_else(Tag::default, |head| head.tag)
+        let record = self.record.as_ref();
+        record.map_or_else(Tag::default, |record| record.head.tag)
     }
 
     /// The value of a field. `None` if it has expired.
@@ -113,11 +100,25 @@ impl<'a> QueriedObject<'a> {
 
     /// The value of a field, even if it has expired.
     pub(super) fn stored_value(&self, key: &str) -> Result<Option<Bytes>, OdgmError> {
-        match (self.write, &self.head) {
-            (Some(write), _) if !write.keeps(key) => Ok(write.written(key)),
-            (_, Some(head)) => self.reader.value(self.class, &self.id, head, key),
-            (_, None) => Ok(None),
+        match self.write {
+            Some(write) if !write.keeps(key) => Ok(write.written(key)),
+            _ => self.committed_value(key),
         }
+    }
+
+    fn committed_value(&self, key: &str) -> Result<Option<Bytes>, OdgmError> {
+        let Some(record) = &self.record else {
+            return Ok(None);
+        };
+        if record.is_small() {
+            read_meter::check()?;
+            let value = record.field(key).map(|it| record.encoded().slice_ref(it));
+            read_meter::count(key.len() + value.as_ref().map_or(0, Bytes::len));
+            return Ok(value);
+        }
+        let (space, generation) = (self.reader.space(), record.head.field_generation);
+        let key = space.field(self.class, self.id, generation, key);
+        Ok(self.reader.get(&key)?.map(|it| Bytes::copy_from_slice(&it)))
     }
 
     /// The milliseconds until the first of these fields expires. 0 if one has expired: the stored
@@ -149,22 +150,23 @@ impl<'a> QueriedObject<'a> {
 
     /// When a field expires, in milliseconds since the Unix epoch.
     fn expiry_ms(&self, key: &str) -> Result<Option<u64>, OdgmError> {
-        match &self.head {
-            Some(head) if self.write.is_none_or(|write| write.keeps(key)) => {
-                self.reader.field_time(self.class, &self.id, head, key)
+        match &self.record {
+            _ if self.write.is_some_and(|write| !write.keeps(key)) => Ok(None),
+            Some(record) if record.is_small() => Ok(record.time_of(key).and_then(parse_time)),
+            _ => {
+                let time = self.committed_value(&[TIME_PREFIX, key].concat())?;
+                Ok(time.as_deref().and_then(parse_time))
             }
-            _ => Ok(None),
         }
     }
 
     /// Whether the object needs an upgrade before `index` can tell where it belongs. A transaction
     /// upgrades each object before it writes to the object.
     pub(super) fn is_outdated_in(&self, index: &Index) -> Result<bool, OdgmError> {
-        match (&self.head, self.write) {
-            (Some(head), None) => self
-                .reader
-                .is_outdated_in(index, self.class, &self.id, head),
-            _ => Ok(false),
+        if index.state_version == 0 || self.record.is_none() || self.write.is_some() {
+            return Ok(false);
         }
+        let version = self.committed_value(STATE_VERSION_FIELD)?;
+        Ok(is_outdated(version_in(version.as_deref()), index))
     }
 }

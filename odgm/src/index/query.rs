@@ -74,6 +74,7 @@ impl QueryReader {
             };
             partitions.push(QueriedPartition {
                 reader: Reader::in_snapshot(snapshot.clone(), space),
+                cache: state.cache_for(&snapshot, space),
                 indexes: indexes.filter(is_kept),
                 own: OwnWrites::new(),
                 now_ms: 0,
@@ -96,11 +97,15 @@ impl QueryReader {
         snapshot: Arc<DatabaseSnapshot>,
         is_current: impl FnOnce() -> bool,
     ) -> Self {
-        let queried = |state: &ReplicaState| QueriedPartition {
-            reader: Reader::in_snapshot(snapshot.clone(), state.space()),
-            indexes: state.indexes(class).ok(),
-            own: OwnWrites::new(),
-            now_ms: 0,
+        let queried = |state: &ReplicaState| {
+            let space = state.space();
+            QueriedPartition {
+                reader: Reader::in_snapshot(snapshot.clone(), space),
+                cache: state.cache_for(&snapshot, space),
+                indexes: state.indexes(class).ok(),
+                own: OwnWrites::new(),
+                now_ms: 0,
+            }
         };
         let states = once(first).chain(others.iter().copied());
         let mut partitions: Vec<_> = states.map(queried).collect();
@@ -409,6 +414,7 @@ fn add_fields(
     object: &QueriedObject<'_>,
     keys: &[String],
 ) -> Result<(), OdgmError> {
+    found.fields.reserve_exact(keys.len());
     for key in keys {
         let left_ms = object.time_left_ms([key.as_str()])?;
         if left_ms == Some(0) {

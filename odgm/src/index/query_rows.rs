@@ -34,7 +34,9 @@ use super::range_rows::{RangeRows, RowBytes};
 use super::search::{Intersection, RowList};
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
-use crate::records::{Change, ClassIndexes, StoredIndex, parse_row_value};
+use crate::records::{Change, ClassIndexes, ObjectRecord, StoredIndex, parse_row_value};
+use crate::storage::object_cache::SnapshotCache;
+use crate::storage::read_meter::{self, LOOKUP_BYTES};
 use crate::storage::scan::Records;
 
 /// The stale objects that one attempt of a query names.
@@ -43,6 +45,8 @@ const STALE_OBJECTS_MAX: usize = 64;
 /// A partition in the snapshot of a query.
 pub(super) struct QueriedPartition {
     pub(super) reader: Reader,
+    /// `None` if the snapshot is older than the partition's last entry.
+    pub(super) cache: Option<SnapshotCache>,
     /// The indexes of the class in the snapshot, if they are known without a read.
     pub(super) indexes: Option<Arc<ClassIndexes>>,
     pub(super) own: OwnWrites,
@@ -65,18 +69,48 @@ struct Exceptions {
 
 impl QueriedPartition {
     /// Reads an object that has a row.
-    pub(super) fn object(&self, class: ClassId, id: &str) -> Result<QueriedObject<'_>, OdgmError> {
+    pub(super) fn object<'a>(
+        &'a self,
+        class: ClassId,
+        id: &'a str,
+    ) -> Result<QueriedObject<'a>, OdgmError> {
         let object = self.find(class, id)?;
         object.ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
     }
 
     /// Reads an object, if it exists after the uncommitted writes.
-    pub(super) fn find(
-        &self,
+    pub(super) fn find<'a>(
+        &'a self,
         class: ClassId,
-        id: &str,
-    ) -> Result<Option<QueriedObject<'_>>, OdgmError> {
-        QueriedObject::read(&self.reader, &self.own, class, id, self.now_ms)
+        id: &'a str,
+    ) -> Result<Option<QueriedObject<'a>>, OdgmError> {
+        let (record, write) = (self.record(class, id)?, self.own.get(id));
+        let exists = write.map_or(record.is_some(), |write| write.change != Change::Delete);
+        Ok(exists.then_some(QueriedObject {
+            reader: &self.reader,
+            class,
+            id,
+            record,
+            write,
+            now_ms: self.now_ms,
+        }))
+    }
+
+    /// The stored record of an object. A cached record counts in the read meter like any other, so
+    /// that the limits of a query do not depend on the cache.
+    fn record(&self, class: ClassId, id: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+        let load = || {
+            let key = self.reader.space().head(class, id);
+            let stored = self.reader.scan_source().get_bytes(&key)?;
+            stored.as_deref().map(ObjectRecord::decode).transpose()
+        };
+        read_meter::check()?;
+        let record = match &self.cache {
+            Some(cache) => cache.object(class, id, load)?,
+            None => load()?,
+        };
+        read_meter::count(LOOKUP_BYTES + record.as_ref().map_or(0, |it| it.encoded().len()));
+        Ok(record)
     }
 
     /// The objects of a list that belong to this partition.
@@ -141,13 +175,17 @@ impl QueriedPartition {
         else {
             return Ok(());
         };
-        let mut section = self.reader.space().index_rows_prefix(class, index.number);
-        section.push(STALE_SECTION);
-        let marks = self.reader.scan_source().prefix(section);
-        let stale = marks
-            .map(|_, value| object_id(value))
-            .take(STALE_OBJECTS_MAX);
-        check_none_outdated(stale.collect::<Result<_, _>>()?)
+        let check = || {
+            let mut section = self.reader.space().index_rows_prefix(class, index.number);
+            section.push(STALE_SECTION);
+            let marks = self.reader.scan_source().prefix(section);
+            let stale = marks.map(|_, value| object_id(value));
+            check_none_outdated(stale.take(STALE_OBJECTS_MAX).collect::<Result<_, _>>()?)
+        };
+        match &self.cache {
+            Some(cache) => cache.check_none_stale((class, index.number), check),
+            None => check(),
+        }
     }
 }
 
@@ -523,7 +561,7 @@ impl QueriedPartition {
             if queried.is_outdated_in(&query.index)?
                 || queried.lacks_any(computed.map(IndexField::key))?
             {
-                outdated.push(queried.id);
+                outdated.push(queried.id()?);
                 continue;
             }
             let mut values = Vec::new();

@@ -87,6 +87,10 @@ impl RowWrite<'_> {
         if self.old.as_deref() == Some(&[STALE_SECTION]) {
             delete_prepared(state, batch, &prefix(), self.object)?;
         }
+        if self.new.as_deref() == Some(&[STALE_SECTION]) {
+            let mut cached = state.cached.begin_write();
+            cached.none_stale_since.remove(&(self.class, self.index));
+        }
         if let Some(old) = self.old.as_ref().filter(|_| self.old != self.new) {
             batch.delete(row_key(prefix(), old, self.object));
         }

@@ -84,7 +84,8 @@ pub(crate) fn parse_time_record(record: &Field) -> Option<(&str, u64)> {
     ))
 }
 
-fn parse_time(value: &[u8]) -> Option<u64> {
+/// The time in the value of a time record.
+pub(crate) fn parse_time(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 
@@ -102,9 +103,7 @@ impl Reader {
     ) -> Result<Option<u64>, OdgmError> {
         // Each read of a field asks for its time, so the usual case builds no key.
         if let Some(record) = self.small(class, object, head)? {
-            let mut records = record.fields();
-            let time = records.find(|(stored, _)| stored.strip_prefix(TIME_PREFIX) == Some(key));
-            return Ok(time.and_then(|(_, value)| parse_time(value)));
+            return Ok(record.time_of(key).and_then(parse_time));
         }
         let record = self.value(class, object, head, &[TIME_PREFIX, key].concat())?;
         Ok(record.as_deref().and_then(parse_time))

@@ -170,8 +170,22 @@ impl ObjectRecord {
 
     /// The value of one of [`Self::fields`].
     pub(crate) fn field(&self, key: &str) -> Option<&[u8]> {
-        let (found, value) = self.fields().find(|(other, _)| *other >= key)?;
-        (found == key).then_some(value)
+        let mut fields = self.raw_fields();
+        fields.find_map(|(other, value)| (other == key.as_bytes()).then_some(value))
+    }
+
+    /// The value of the hidden field with the time at which the field `key` expires.
+    pub(crate) fn time_of(&self, key: &str) -> Option<&[u8]> {
+        let (prefix, key) = (TIME_PREFIX.as_bytes(), key.as_bytes());
+        let fields = self.raw_fields();
+        let mut hidden = fields.take_while(|(other, _)| other.first() <= prefix.first());
+        hidden.find_map(|(other, time)| (other.strip_prefix(prefix)? == key).then_some(time))
+    }
+
+    /// Like [`Self::fields`], without the check that each key is UTF-8.
+    fn raw_fields(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let mut rest = self.packed().unwrap_or_default();
+        from_fn(move || take_raw_field(&mut rest))
     }
 
     fn packed(&self) -> Option<&[u8]> {
@@ -205,8 +219,13 @@ fn write_field(encoded: &mut Vec<u8>, mut start: usize, write: &FieldWrite) -> O
 
 /// Removes the first field. `None` at the end, or if it is damaged.
 fn take_field<'r>(rest: &mut &'r [u8]) -> Option<(&'r str, &'r [u8])> {
+    let (key, value) = take_raw_field(rest)?;
+    Some((str::from_utf8(key).ok()?, value))
+}
+
+fn take_raw_field<'r>(rest: &mut &'r [u8]) -> Option<(&'r [u8], &'r [u8])> {
     let lengths = rest.split_off(..4)?;
     let length = |at: usize| usize::from(u16::from_be_bytes([lengths[at], lengths[at + 1]]));
-    let key = str::from_utf8(rest.split_off(..length(0))?).ok()?;
+    let key = rest.split_off(..length(0))?;
     Some((key, rest.split_off(..length(2))?))
 }

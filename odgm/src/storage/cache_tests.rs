@@ -16,6 +16,7 @@ use crate::records::{
     AppliedRecord, Change, ClassUsage, Commit, CommitReply, Head, INCARNATION_POSITION_BITS,
     PurgeClass,
 };
+use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::group::ReplicaState;
 use crate::testing::{TestDataDir, applied, apply_at, commit, fields, id, pairs};
 
@@ -161,6 +162,41 @@ fn changed_object_is_read_from_the_database_until_its_entry_is_written() {
     assert!(!is_cached(&state.cached, "a") && is_cached(&state.cached, "b"));
     state.cached.publish();
     assert_eq!(state.head(ClassId(1), "a").unwrap(), None);
+}
+
+#[test]
+fn snapshot_uses_only_the_copies_that_have_not_changed_since() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let tag = create(&state, 1, "a");
+    create(&state, 2, "b");
+    let (snapshot, space) = (DatabaseSnapshot::take(state.db()), state.space());
+    let cache = state.cache_for(&snapshot, space).unwrap();
+    let is_used = |object| {
+        let copy = cache.object(ClassId(1), object, || Err(OdgmError::ReadLimit));
+        copy.is_ok()
+    };
+    assert!(is_used("a") && is_used("b"));
+
+    applied(&state, 3, commit("a", tag, Change::Delete, &[]));
+    create(&state, 4, "c");
+    assert!(!is_used("a") && is_used("b") && !is_used("c"));
+    assert!(state.cache_for(&snapshot, space).is_none());
+
+    // What the old snapshot has loaded must not replace a newer copy.
+    assert_eq!(cache.object(ClassId(1), "c", || Ok(None)).unwrap(), None);
+    assert!(state.head(ClassId(1), "c").unwrap().is_some());
+}
+
+#[test]
+fn snapshot_of_a_replaced_generation_uses_no_copies() {
+    let dir = TestDataDir::new();
+    let state = dir.state(PartitionId(1));
+    let (old, new) = (state.space(), state.new_generation().unwrap());
+    state.activate(new, &AppliedRecord::default()).unwrap();
+    let snapshot = DatabaseSnapshot::take(state.db());
+    assert!(state.cache_for(&snapshot, old).is_none());
+    assert!(state.cache_for(&snapshot, new).is_some());
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(crate) mod key_layout;
 mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
-mod object_cache;
+pub(crate) mod object_cache;
 pub(crate) mod pending_io;
 pub(crate) mod range_deletion;
 #[cfg(test)]

@@ -11,6 +11,10 @@
 //!
 //! A record that a reader has loaded is kept only if the version was even, and has not changed
 //! during the load.
+//!
+//! A query reads a snapshot of the database, and uses the copies through a [`SnapshotCache`]. That
+//! has a version whose entries are all in the snapshot. An entry replaces a copy before it changes
+//! the object, so a copy that is valid from this version is also the record in the snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +36,18 @@ const CACHED_RECORDS_MAX: usize = 512;
 
 /// The next [`CachedState::number`].
 static NEXT_STATE: AtomicU64 = AtomicU64::new(0);
+/// The next [`Moment`].
+static NEXT_MOMENT: AtomicU64 = AtomicU64::new(0);
+
+/// Orders the snapshots of the database and the written entries of all states.
+#[derive(Clone, Copy)]
+pub(crate) struct Moment(u64);
+
+impl Moment {
+    pub(crate) fn now() -> Self {
+        Self(NEXT_MOMENT.fetch_add(1, SeqCst))
+    }
+}
 
 /// The number of the state, the class, and the object's id.
 type ObjectKey = (u64, ClassId, Box<str>);
@@ -83,6 +99,9 @@ pub(crate) struct CachedRecords {
     /// The highest applied revisions of classes.
     pub(crate) revisions: BTreeMap<ClassId, u64>,
     pub(crate) indexes: BTreeMap<ClassId, Arc<ClassIndexes>>,
+    /// The indexes without stale objects, by class and number. Each has the version since which
+    /// that holds. An entry that marks an object as stale removes its index.
+    pub(crate) none_stale_since: BTreeMap<(ClassId, u64), u64>,
 }
 
 /// The cached part of one partition's state.
@@ -94,6 +113,8 @@ pub(crate) struct CachedState {
     /// Becomes odd only under the lock of `records`, which a reader holds while it adds what it has
     /// loaded.
     version: AtomicU64,
+    /// A [`Moment`] after the last write. Changes before `version` becomes even.
+    written_at: AtomicU64,
     records: Mutex<CachedRecords>,
 }
 
@@ -103,6 +124,7 @@ impl CachedState {
             objects: objects.clone(),
             number: AtomicU64::new(NEXT_STATE.fetch_add(1, SeqCst)),
             version: AtomicU64::new(0),
+            written_at: AtomicU64::new(Moment::now().0),
             records: Mutex::default(),
         }
     }
@@ -114,7 +136,27 @@ impl CachedState {
         object: &str,
         load: impl FnOnce() -> Result<Option<ObjectRecord>, OdgmError>,
     ) -> Result<Option<ObjectRecord>, OdgmError> {
+        self.object_at(self.version.load(SeqCst), class, object, load)
+    }
+
+    /// The copies for a snapshot that was taken after `moment`. `None` if the snapshot may lack an
+    /// entry that was written to this state.
+    pub(crate) fn for_snapshot(self: &Arc<Self>, moment: Moment) -> Option<SnapshotCache> {
         let version = self.version.load(SeqCst);
+        (self.written_at.load(SeqCst) < moment.0).then(|| SnapshotCache {
+            state: self.clone(),
+            version,
+        })
+    }
+
+    /// As [`Self::object`], for a `load` that sees all entries up to `version`.
+    fn object_at(
+        &self,
+        version: u64,
+        class: ClassId,
+        object: &str,
+        load: impl FnOnce() -> Result<Option<ObjectRecord>, OdgmError>,
+    ) -> Result<Option<ObjectRecord>, OdgmError> {
         let key = BorrowedKey(self.number.load(SeqCst), class, object);
         if let Some((_, record)) = self.objects.0.get(&key).filter(|copy| copy.0 <= version) {
             return Ok(record);
@@ -138,13 +180,24 @@ impl CachedState {
         }
         let version = self.version.load(SeqCst);
         let record = load()?;
+        self.keep(version, map, key, record.clone());
+        Ok(record)
+    }
+
+    /// Adds a small record that was loaded at `version`, unless the state has changed since.
+    fn keep<K: Ord, R>(
+        &self,
+        version: u64,
+        map: fn(&mut CachedRecords) -> &mut BTreeMap<K, R>,
+        key: K,
+        record: R,
+    ) {
         if let Some(records) = self.lock_at(version).as_deref_mut().map(map) {
             if records.len() == CACHED_RECORDS_MAX {
                 records.clear();
             }
-            records.insert(key, record.clone());
+            records.insert(key, record);
         }
-        Ok(record)
     }
 
     /// Notes that an entry is about to be written. The caller removes the small records that it
@@ -175,6 +228,7 @@ impl CachedState {
 
     /// Makes the staged objects valid, after their entry was written.
     pub(crate) fn publish(&self) {
+        self.written_at.fetch_max(Moment::now().0, SeqCst);
         let next = self.version.load(SeqCst).next_multiple_of(2);
         self.version.fetch_max(next, SeqCst);
     }
@@ -195,6 +249,46 @@ impl CachedState {
     fn insert(&self, class: ClassId, object: &str, copy: ObjectCopy) {
         let key = (self.number.load(SeqCst), class, object.into());
         self.objects.0.insert(key, copy);
+    }
+}
+
+/// The cached part of a state, as far as it equals one snapshot of the database.
+pub(crate) struct SnapshotCache {
+    state: Arc<CachedState>,
+    /// The snapshot has all entries up to this version.
+    version: u64,
+}
+
+impl SnapshotCache {
+    /// The record of an object in the snapshot. `load` reads it from the snapshot.
+    pub(crate) fn object(
+        &self,
+        class: ClassId,
+        object: &str,
+        load: impl Fn() -> Result<Option<ObjectRecord>, OdgmError>,
+    ) -> Result<Option<ObjectRecord>, OdgmError> {
+        let record = self.state.object_at(self.version, class, object, &load)?;
+        debug_assert!(
+            load().ok().is_none_or(|stored| stored == record),
+            "the cached copy of {object} is the record in the snapshot"
+        );
+        Ok(record)
+    }
+
+    /// Runs `check`, which fails if the index has stale objects in the snapshot, unless the index
+    /// is known to have none.
+    pub(crate) fn check_none_stale(
+        &self,
+        index: (ClassId, u64),
+        check: impl FnOnce() -> Result<(), OdgmError>,
+    ) -> Result<(), OdgmError> {
+        let Self { state, version } = self;
+        let since = state.records.lock().none_stale_since.get(&index).copied();
+        if since.is_none_or(|since| since > *version) {
+            check()?;
+            state.keep(*version, |all| &mut all.none_stale_since, index, *version);
+        }
+        Ok(())
     }
 }
 

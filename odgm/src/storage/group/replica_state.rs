@@ -27,7 +27,7 @@ use crate::records::{AppliedRecord, GenerationRecord, GroupPartitions, NumberRec
 use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::key_encoding::{last_number, prefix_end};
 use crate::storage::key_layout::{KeySpace, StateId};
-use crate::storage::object_cache::CachedState;
+use crate::storage::object_cache::{CachedState, SnapshotCache};
 use crate::storage::read_meter::read_within;
 use crate::storage::scan::decode;
 use crate::storage::state_db::StateDb;
@@ -52,7 +52,7 @@ pub(crate) struct ReplicaState {
     pub(crate) locks: LockIndex,
     pub(crate) packs: PackIndex,
     pub(crate) usage: UsageIndex,
-    pub(crate) cached: CachedState,
+    pub(crate) cached: Arc<CachedState>,
     /// See `verification_state.rs`.
     pub(crate) quarantine: watch::Sender<Option<u64>>,
 }
@@ -86,7 +86,7 @@ impl ReplicaState {
             locks: LockIndex::default(),
             packs: PackIndex::default(),
             usage: UsageIndex::new(db.usage.clone()),
-            cached: CachedState::new(&db.objects),
+            cached: Arc::new(CachedState::new(&db.objects)),
             quarantine: watch::Sender::new(None),
         };
         state.delete_other_generations()?;
@@ -183,6 +183,17 @@ impl ReplicaState {
             view: Arc::new(DatabaseSnapshot::take(&self.db)),
             space,
         }
+    }
+
+    /// The cache for reads of the generation `space` in `snapshot`. `None` if the state has changed
+    /// since the snapshot was taken, or has another generation.
+    pub(crate) fn cache_for(
+        &self,
+        snapshot: &DatabaseSnapshot,
+        space: KeySpace,
+    ) -> Option<SnapshotCache> {
+        let cache = self.cached.for_snapshot(snapshot.moment());
+        cache.filter(|_| self.space() == space)
     }
 
     /// The last applied entry and the membership.
@@ -286,8 +297,8 @@ impl ReplicaState {
 
     /// Reads another generation from now on. The database must name it as the current one.
     pub(crate) fn use_generation(&self, generation: u64) -> Result<(), OdgmError> {
-        // A query must not find the cached indexes of the old generation beside the new one.
-        self.cached.stage_index_change();
+        // A query must not find the cached records of the old generation beside the new one.
+        self.cached.stage_purge();
         self.generation.store(generation, Ordering::Release);
         self.cached.reset();
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.

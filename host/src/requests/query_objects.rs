@@ -239,7 +239,9 @@ impl GroupQuery<'_> {
 
             let (span, mut objects) =
                 extent.map_or((Some(Span::Class), Vec::new()), |it| (it.span, it.objects));
-            objects.extend(found.objects());
+            if view.is_checked(session) {
+                objects.extend(found.objects());
+            }
             let read = Read {
                 class,
                 objects,

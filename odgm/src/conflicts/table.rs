@@ -211,10 +211,10 @@ impl ConflictTable {
         (partitions, read): (&[PartitionId], Read),
         is_final: bool,
     ) -> Result<Option<Vec<Arc<Intent>>>, OdgmError> {
-        let request = session.filter(|session| remembers(session));
-        if request.is_none() && view.serialized.is_empty() {
+        if !view.is_checked(session) {
             return Ok(None);
         }
+        let request = session.filter(|session| remembers(session));
         let reads = Reads::of(read, view.since);
         let missed = overlapping(&reads, view.serialized.iter().cloned());
         let mut awaited = (!missed.is_empty()).then_some(missed);
@@ -637,6 +637,14 @@ fn prepared_intent(
     let intent = Intent::new(IntentKind::Serialized(owner), vec![write]);
     intent.compute(std::iter::empty())?; // nothing else writes to a locked object
     Ok(Some(Arc::new(intent)))
+}
+
+impl ReadView {
+    /// Whether the end of a read in this view looks at the [`Read`]. If not, the reader need not
+    /// list the objects that it has seen.
+    pub fn is_checked(&self, session: Option<&ReadSession>) -> bool {
+        session.is_some_and(remembers) || !self.serialized.is_empty()
+    }
 }
 
 /// Whether the leader keeps the reads of a session for its validation.

@@ -16,7 +16,7 @@ use crate::http::{
     bytes, with_staleness,
 };
 use crate::operations::json_query;
-use crate::operations::listing::{ObjectSummary, fetch_page};
+use crate::operations::listing::{ObjectSummary, fetch_page, matches_json};
 use crate::operations::query::{ObjectCount, count_objects, find, next_cursor, position};
 use crate::operations::walk::{WalkRequest, WalkStep, walk_step};
 
@@ -95,12 +95,8 @@ pub(crate) async fn list(
     };
     let page = find(&context, &class, wanted, page.limit()?, consistency.get()).await?;
     let next = next_cursor(&page);
-    let items = page
-        .items
-        .into_iter()
-        .map(|found| ObjectSummary::of_match(found, has_fields));
-    let listing = Listing::with_cursor(items.collect::<Result<_, _>>()?, next);
-    Ok(with_staleness(Json(listing).into_response(), page.stale_ms))
+    let listing = matches_json(&page.items, has_fields, next.as_deref());
+    Ok(with_staleness(bytes(JSON, listing), page.stale_ms))
 }
 
 /// Count objects

@@ -201,7 +201,7 @@ impl WriteBuffer {
     /// `more` says whether other committed fields follow that page.
     pub(crate) fn merge(
         &self,
-        page: &[Field],
+        page: Vec<Field>,
         more: bool,
         keys: &KeyRange,
         limit: usize,
@@ -218,15 +218,38 @@ impl WriteBuffer {
             None => (keys.clone(), None),
         };
 
+        let mut items = if self.shows_committed() && self.items() == 0 {
+            page
+        } else {
+            self.overlay(&page, &known, limit)
+        };
+        let mut bytes = 0;
+        let too_large = items.iter().position(|field| {
+            bytes += field.key.len() + field.value.len();
+            bytes > PAGE_BYTES_MAX
+        });
+        let fitting = too_large.map_or(limit, |position| position.max(1).min(limit));
+        let whole = items.len() <= fitting;
+        items.truncate(fitting);
+        MergedPage {
+            more: rest.is_some() || !whole,
+            resume: rest.filter(|_| whole && items.len() < limit),
+            items,
+        }
+    }
+
+    /// The first fields of `known` after the writes, up to one more than `limit`. `page` has all
+    /// visible committed fields of `known`.
+    fn overlay(&self, page: &[Field], known: &KeyRange, limit: usize) -> Vec<Field> {
         let visible = page.iter().filter(|field| !self.hides(&field.key));
-        let mut merged: BTreeMap<&str, Bytes> = visible
-            .map(|field| (field.key.as_str(), field.value.clone()))
+        let mut merged: BTreeMap<&str, &Bytes> = visible
+            .map(|field| (field.key.as_str(), &field.value))
             .collect();
 
         let mut written = 0;
-        for (key, value) in self.writes_in(&known) {
+        for (key, value) in self.writes_in(known) {
             match value {
-                Some(value) => merged.insert(key.as_str(), value.clone()),
+                Some(value) => merged.insert(key.as_str(), value),
                 None => merged.remove(key.as_str()),
             };
             // The page is full with these values alone, so later writes cannot change it.
@@ -236,24 +259,14 @@ impl WriteBuffer {
             }
         }
 
-        let found = merged.len();
-        let mut bytes = 0;
-        let mut items = Vec::new();
-        for (key, value) in keys.in_order(merged.into_iter()).take(limit) {
-            bytes += key.len() + value.len();
-            if bytes > PAGE_BYTES_MAX && !items.is_empty() {
-                break;
-            }
-            let key = key.to_owned();
-            items.push(Field { key, value });
-        }
-
-        let whole = items.len() == found;
-        MergedPage {
-            more: rest.is_some() || !whole,
-            resume: rest.filter(|_| whole && items.len() < limit),
-            items,
-        }
+        let first = known
+            .in_order(merged.into_iter())
+            .take(limit.saturating_add(1));
+        let field = |(key, value): (&str, &Bytes)| Field {
+            key: key.to_owned(),
+            value: value.clone(),
+        };
+        first.map(field).collect()
     }
 
     /// The writes of these keys, in their order.
@@ -420,7 +433,7 @@ mod tests {
                 value: Bytes::new(),
             };
             let page: Vec<_> = stored.by_ref().take(limit).map(field).collect();
-            let merged = buffer.merge(&page, stored.next().is_some(), &keys, limit);
+            let merged = buffer.merge(page, stored.next().is_some(), &keys, limit);
             assert!(
                 merged.items.len() == limit || !merged.more || merged.resume.is_some(),
                 "{merged:?}"

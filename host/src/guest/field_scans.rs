@@ -34,7 +34,8 @@ pub(super) async fn page(
             (Vec::new(), false)
         };
 
-        let merged = written.merge(&page, more, &keys, missing);
+        let merged = written.merge(page, more, &keys, missing);
+        found.reserve(merged.items.len());
         for field in merged.items {
             bytes += field.key.len() + field.value.len();
             found.push(field);

@@ -370,7 +370,7 @@ impl TurnSnapshot {
         let mut keys = keys.clone();
         loop {
             let (page, more) = committed(&keys)?;
-            let merged = writes.merge(&page, more, &keys, items);
+            let merged = writes.merge(page, more, &keys, items);
             match merged.resume {
                 Some(rest) if merged.items.is_empty() => keys = rest,
                 _ => return Ok((merged.items, merged.more)),

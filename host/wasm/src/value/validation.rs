@@ -39,6 +39,8 @@ const DOUBLE_DIGITS: usize = 308;
 const PATTERN_BYTES_MAX: usize = 256 * KIB;
 /// The different patterns of one method or state.
 const PATTERNS_MAX: usize = 32;
+/// Up to this many declared members, comparing a name with each is faster than hashing the name.
+const COMPARED_PROPERTIES_MAX: usize = 16;
 
 type Checked<T = ()> = Result<T, ValueError>;
 
@@ -433,6 +435,10 @@ impl<'a> Validation<'a> {
 fn property_index(schema: &Schema, name: &str, expected: &mut usize) -> Option<usize> {
     let index = match schema.properties.get_index(*expected) {
         Some((declared, _)) if declared == name => *expected,
+        _ if schema.properties.len() <= COMPARED_PROPERTIES_MAX => {
+            let mut names = schema.properties.keys();
+            names.position(|declared| declared == name)?
+        }
         _ => schema.properties.get_index_of(name)?,
     };
     *expected = index + 1;

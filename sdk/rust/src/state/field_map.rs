@@ -5,12 +5,12 @@ use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 use std::{fmt, mem};
 
-use elsa::FrozenBTreeMap;
 use schemars::{Schema, SchemaGenerator};
 
 use super::changes::Changes;
 use super::expiry;
-use super::storage::{self, Baseline, PAGE, successor};
+use super::read_entries::ReadEntries;
+use super::storage::{self, Baseline, PAGE, PAGE_MAX, successor};
 use super::stored::{SecondDefault, Stored};
 use crate::bindings::odgm::fields::Field;
 use crate::duration::milliseconds;
@@ -36,8 +36,8 @@ pub struct FieldMap<T> {
     source: Option<&'static str>,
     /// Whether it stores the computed defaults of the entries that it reads.
     keeps_defaults: bool,
-    /// The entries that were loaded and cannot have changed, with their keys.
-    read: FrozenBTreeMap<String, Box<(String, T)>>,
+    /// The entries that were loaded and cannot have changed.
+    read: ReadEntries<T>,
     changed: BTreeMap<String, Changed<T>>,
     /// Keys, with their lifetimes in milliseconds.
     expirations: BTreeMap<String, Option<u64>>,
@@ -61,7 +61,7 @@ impl<T> Default for FieldMap<T> {
         Self {
             source: None,
             keeps_defaults: false,
-            read: FrozenBTreeMap::new(),
+            read: ReadEntries::new(),
             changed: BTreeMap::new(),
             expirations: BTreeMap::new(),
         }
@@ -81,7 +81,7 @@ impl<T: Value> FieldMap<T> {
             return changed.value.as_ref();
         }
         let known = self.read.get(key);
-        let entry = known.or_else(|| Some(self.remember(key, self.load_entry(key)?)));
+        let entry = known.or_else(|| Some(self.read.insert(key.to_owned(), self.load_entry(key)?)));
         entry.map(|(_, value)| value)
     }
 
@@ -141,7 +141,7 @@ impl<T: Value> FieldMap<T> {
 
     fn change(&mut self, key: String) -> &mut Changed<T> {
         if !self.changed.contains_key(&key) {
-            let known = self.read.as_mut().remove(&key).map(|entry| entry.1);
+            let known = self.read.take(&key);
             let value = known.or_else(|| self.load_entry(&key));
             let baseline = value.as_ref().map(Baseline::of);
             let entry = Changed {
@@ -223,9 +223,13 @@ impl<T: Value> FieldMap<T> {
         storage::load_state(&format!("{}/{key}", self.source?), self.keeps_defaults)
     }
 
-    fn remember(&self, key: &str, value: T) -> &(String, T) {
-        let entry = Box::new((key.to_owned(), value));
-        self.read.insert(key.to_owned(), entry)
+    /// The entry that a scan has found in `field`. Its key begins at the byte `key_at`.
+    fn read_entry(&self, mut field: Field, key_at: usize) -> (&str, &T) {
+        self.read.get(&field.key[key_at..]).unwrap_or_else(|| {
+            let value = storage::from_state(&field.key, &field.value, self.keeps_defaults);
+            field.key.drain(..key_at);
+            self.read.insert(field.key, value)
+        })
     }
 
     /// Whether it was loaded from another field of the class than `key`.
@@ -376,6 +380,8 @@ impl<T: Value + Sync> Stored for FieldMap<T> {
 /// The entries of a map from `start` on and before `end`. Each step narrows that range.
 struct Iter<'m, T> {
     map: &'m FieldMap<T>,
+    /// Where the key of an entry begins within the key of its field.
+    key_at: usize,
     start: String,
     end: Option<String>,
     front: Fetched,
@@ -388,6 +394,9 @@ struct Fetched {
     fields: VecDeque<Field>,
     /// No others follow them.
     is_complete: bool,
+    /// The limit of the last page. Each page has twice the limit of the page before, so a long
+    /// iteration needs few requests, and a short one reads little that it does not use.
+    limit: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -400,6 +409,7 @@ impl<'m, T: Value> Iter<'m, T> {
     fn new(map: &'m FieldMap<T>, start: String, end: Option<String>) -> Self {
         Self {
             map,
+            key_at: map.source.map_or(0, |name| name.len() + 1),
             start,
             end,
             front: Fetched::default(),
@@ -409,7 +419,7 @@ impl<'m, T: Value> Iter<'m, T> {
 
     /// Takes the outermost entry of one side.
     fn take_from(&mut self, side: Side) -> Option<(&'m str, &'m T)> {
-        let map = self.map;
+        let (map, key_at) = (self.map, self.key_at);
         loop {
             let end = self.end.as_deref();
             if end.is_some_and(|end| end <= self.start.as_str()) {
@@ -425,29 +435,25 @@ impl<'m, T: Value> Iter<'m, T> {
                 Side::Back => changed.next_back(),
             };
 
-            let comes_first = |field: &&Field| {
+            let comes_first = |field: &mut Field| {
                 changed.is_none_or(|(key, _)| match side {
-                    Side::Front => key_of(field) < key.as_str(),
-                    Side::Back => key_of(field) > key.as_str(),
+                    Side::Front => field.key[key_at..] < **key,
+                    Side::Back => field.key[key_at..] > **key,
                 })
             };
-            let (key, value) = if let Some(field) = self.peek_stored(side).filter(comes_first) {
-                let key = key_of(field);
-                let parse = || {
-                    map.remember(
-                        key,
-                        storage::from_state(&field.key, &field.value, map.keeps_defaults),
-                    )
-                };
-                let (key, value) = map.read.get(key).unwrap_or_else(parse);
+            let (key, value) = if let Some(field) = self.stored(side).pop_front_if(comes_first) {
+                let (key, value) = map.read_entry(field, key_at);
                 (key, Some(value))
             } else {
-                changed.map(|(key, entry)| (key, entry.value.as_ref()))?
+                changed.map(|(key, entry)| (key.as_str(), entry.value.as_ref()))?
             };
 
             match side {
-                Side::Front => self.start = successor(key),
-                Side::Back => self.end = Some(key.clone()),
+                Side::Front => {
+                    key.clone_into(&mut self.start);
+                    self.start.push('\0'); // the successor of the key
+                }
+                Side::Back => key.clone_into(self.end.get_or_insert_default()),
             }
             if let Some(value) = value {
                 return Some((key, value));
@@ -455,9 +461,8 @@ impl<'m, T: Value> Iter<'m, T> {
         }
     }
 
-    /// The outermost stored entry of one side. It reads a page if none is left.
-    fn peek_stored(&mut self, side: Side) -> Option<&Field> {
-        let name = self.map.source?;
+    /// The stored entries of one side, from the outside in. It reads a page if none is left.
+    fn stored(&mut self, side: Side) -> &mut VecDeque<Field> {
         let fetched = match side {
             Side::Front => &mut self.front,
             Side::Back => &mut self.back,
@@ -465,25 +470,24 @@ impl<'m, T: Value> Iter<'m, T> {
         let start = self.start.as_str();
         let end = self.end.as_deref();
         let is_left = |key: &str| key >= start && end.is_none_or(|end| key < end);
-        while (fetched.fields.front()).is_some_and(|field| !is_left(key_of(field))) {
+        while (fetched.fields.front()).is_some_and(|field| !is_left(&field.key[self.key_at..])) {
             fetched.fields.pop_front();
         }
 
-        if fetched.fields.is_empty() && !fetched.is_complete {
+        if let Some(name) = self.map.source
+            && fetched.fields.is_empty()
+            && !fetched.is_complete
+        {
             let field = |key: &str| format!("{name}/{key}");
-            let end = end.map(field);
+            let (start, end) = (field(start), end.map(field));
             let is_back = side == Side::Back;
-            let page = fields::scan(&field(""), &field(start), end.as_deref(), is_back, PAGE);
+            fetched.limit = (2 * fetched.limit).clamp(PAGE, PAGE_MAX);
+            let page = fields::scan(&field(""), &start, end.as_deref(), is_back, fetched.limit);
             fetched.fields = page.items.into();
             fetched.is_complete = !page.more;
         }
-        fetched.fields.front()
+        &mut fetched.fields
     }
-}
-
-/// The key of an entry within its map.
-fn key_of(field: &Field) -> &str {
-    field.key.split_once('/').map_or("", |(_, key)| key)
 }
 
 impl<'m, T: Value> Iterator for Iter<'m, T> {
@@ -501,5 +505,61 @@ impl<'m, T: Value> Iterator for Iter<'m, T> {
 impl<T: Value> DoubleEndedIterator for Iter<'_, T> {
     fn next_back(&mut self) -> Option<Self::Item> {
         self.take_from(Side::Back)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Class as _;
+
+    /// More than three pages from each end.
+    const ENTRIES: u32 = 1_600;
+
+    #[oprc::class]
+    #[derive(Default)]
+    struct Shelf {
+        stock: FieldMap<u32>,
+    }
+
+    fn entries() -> impl Iterator<Item = (String, u32)> {
+        (0..ENTRIES).map(|number| (format!("{number:04}"), number))
+    }
+
+    #[oprc::methods]
+    impl Shelf {
+        pub fn fill(&mut self) {
+            self.stock.extend(entries());
+        }
+
+        /// Reads and changes some entries, and then iterates from both ends, like a `BTreeMap`.
+        pub fn compare(&mut self) {
+            let mut expected: BTreeMap<_, _> = entries().collect();
+            for (key, number) in entries().step_by(99) {
+                let read = format!("{:04}", number * 7 % ENTRIES);
+                assert_eq!(self.stock.get(&read), expected.get(&read));
+                assert_eq!(self.stock.remove(&key), expected.remove(&key));
+                self.stock.insert(format!("{key}+"), 0);
+                expected.insert(format!("{key}+"), 0);
+            }
+
+            // Each step whose number is a multiple of the period takes from the back.
+            for period in [2, 1, 3, usize::MAX] {
+                let (mut found, mut model) = (self.stock.iter(), expected.iter());
+                for step in 1..=expected.len() + 1 {
+                    let (found, model) = match step % period {
+                        0 => (found.next_back(), model.next_back()),
+                        _ => (found.next(), model.next()),
+                    };
+                    assert_eq!(found, model.map(|(key, value)| (key.as_str(), value)));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn iteration_merges_many_pages_with_the_read_and_changed_entries() {
+        Shelf::at("a").fill();
+        Shelf::at("a").compare();
     }
 }

@@ -12,6 +12,7 @@ mod field_map;
 mod lazy;
 pub(crate) mod new_members;
 pub(crate) mod own_writes;
+mod read_entries;
 mod replacement;
 mod round_trip;
 pub(crate) mod storage;

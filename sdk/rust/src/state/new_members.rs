@@ -41,12 +41,19 @@ fn defaults_in<T: Value>(stored: &[u8], value: &T) -> Vec<String> {
     let mut defaults = Vec::new();
     if stored.contains(&b'{')
         && let Ok(read) = serde_json::to_vec(value)
-        && read != stored
+        && !are_equal(&read, stored)
         && let (Ok(stored), Ok(read)) = (json::parse(stored), json::parse(&read))
     {
         collect(&stored, &read, &mut defaults);
     }
     defaults
+}
+
+/// Like `==`, which in WebAssembly compares one byte at a time. A scan calls this for each entry.
+fn are_equal(left: &[u8], right: &[u8]) -> bool {
+    let ((left, left_rest), (right, right_rest)) = (left.as_chunks(), right.as_chunks());
+    let word = |bytes: &[u8; 8]| u64::from_ne_bytes(*bytes);
+    left.iter().map(word).eq(right.iter().map(word)) && left_rest == right_rest
 }
 
 fn collect(stored: &Json, read: &Json, defaults: &mut Vec<String>) {

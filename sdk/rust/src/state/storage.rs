@@ -18,6 +18,8 @@ use crate::{json, turn};
 const SHOWN_BYTES_MAX: usize = 200;
 /// The fields that one request to the host lists.
 pub(super) const PAGE: u32 = 100;
+/// The most fields that the host lists at once.
+pub(super) const PAGE_MAX: u32 = 1_000;
 
 /// Returns the value of a field; none if it does not exist. One of another type ends the call.
 pub(crate) fn load<T: DeserializeOwned>(key: &str) -> Option<T> {

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// A step that the validation of transactions leaves out or takes too late.
+/// A step that a host leaves out or takes too late.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlantedBug {
     /// `no-intents`: a validation ignores the writes that are not applied yet.
@@ -11,6 +11,10 @@ pub enum PlantedBug {
     ValidateFirst,
     /// `no-wait-for-applier`: a validation does not see the entry that was applied last.
     NoWaitForApplier,
+    /// `memo-no-incarnation`: a memoized result outlives the deletion of its object.
+    MemoNoIncarnation,
+    /// `memo-no-caller`: all callers that `authorize` admits share a memoized result.
+    MemoNoCaller,
 }
 
 /// Whether the environment variable `OPRC_TEST_BUG` names this bug. Always `false` in builds
@@ -22,6 +26,8 @@ pub fn is_planted(bug: PlantedBug) -> bool {
             "no-intents" => Some(PlantedBug::NoIntents),
             "validate-first" => Some(PlantedBug::ValidateFirst),
             "no-wait-for-applier" => Some(PlantedBug::NoWaitForApplier),
+            "memo-no-incarnation" => Some(PlantedBug::MemoNoIncarnation),
+            "memo-no-caller" => Some(PlantedBug::MemoNoCaller),
             _ => None,
         });
     cfg!(debug_assertions) && *PLANTED == Some(bug)

@@ -4,14 +4,15 @@
 //! turn::request -> mailbox -> turn::snapshot -> guest -> run_outcome -> commit
 //! ```
 //!
-//! A read-only method skips the mailbox and the commit. A call within an atomic method runs in
-//! [`participant`], and leaves the commit to its transaction. A turn that had to abort for an older
-//! one is retried when [`reservation`] finds the busy object free. An object with an earlier state
-//! version first gets its [`state_upgrade`].
+//! A read-only method skips the mailbox and the commit, and also its run if [`memo`] has the
+//! result. A call within an atomic method runs in [`participant`], and leaves the commit to its
+//! transaction. A turn that had to abort for an older one is retried when [`reservation`] finds the
+//! busy object free. An object with an earlier state version first gets its [`state_upgrade`].
 
 mod connection_turn;
 pub(crate) mod idle_upgrades;
 pub(crate) mod keyed_functions;
+mod memo;
 pub(crate) mod output_starts;
 pub(crate) mod participant;
 mod precondition;

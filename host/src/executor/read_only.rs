@@ -11,6 +11,7 @@ use oprc_types::read_set::Dependency;
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 
 use super::idle_upgrades::upgrade_object;
+use super::memo::Lookup;
 use super::precondition;
 use super::turn_executor::TurnExecutor;
 use crate::components::class_registry::LoadedClass;
@@ -80,18 +81,34 @@ async fn run_once(
     }
     precondition::check_call(&turns.guests.objects.receivers, call, &snapshot)?;
     let tag = snapshot.base();
+    let respond = |output| Invoked {
+        version: Some(tag.version),
+        stale_ms: permission.stale_ms,
+        ..reply(class, output)
+    };
+    let lookup = match turns.memo.look_up(class, call, &snapshot).await? {
+        Lookup::Hit(output) if call.authorization(&class.class.settings).is_none() => {
+            return Ok(respond(output));
+        }
+        lookup => lookup,
+    };
     let handover = snapshot.admit(call.deadline, !call.invoke.chain.is_empty());
 
     let guests = &turns.guests;
     let mut run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
     run.external.session = std::mem::take(session);
+    run.purity = lookup.purity();
     let live = run.external.record_if_live(call.invoke);
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
-    let context = call_context(class, &MethodCall { source, ..*call }).into();
-    let attempt = pin!(guests.attempt(class, call, context, run, |_| false));
+    let mut context = call_context(class, &MethodCall { source, ..*call });
+    if let (Lookup::Hit(_), Some(asked)) = (&lookup, &mut context.authorization) {
+        asked.runs_method = false;
+    }
+    let attempt = pin!(guests.attempt(class, call, context.into(), run, |_| false));
     let ended = Handover::drive(handover, attempt).await;
     let (result, mut run) = ended.map_err(|handover| handover.refusal())?;
+    let result = lookup.finish(result, &run);
     *session = std::mem::take(&mut run.external.session);
     let needs_turn = run.has_initialized && result.is_ok() && !only_authorizes;
     let mut outcome = if needs_turn {
@@ -106,11 +123,7 @@ async fn run_once(
         if result.is_ok() {
             run.snapshot.count_as_load(None);
         }
-        result.map(|output| Invoked {
-            version: Some(tag.version),
-            stale_ms: permission.stale_ms,
-            ..reply(class, output)
-        })
+        result.map(respond)
     };
 
     if let Some(live) = live {

@@ -30,6 +30,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::connection_turn;
+use super::memo::Memo;
 use super::output_starts::OutputStarts;
 use super::precondition;
 use super::run_outcome::RunOutcome;
@@ -89,6 +90,8 @@ pub(crate) struct TurnExecutor {
     pub(crate) durable: Arc<DurableTurns>,
     /// The transactions of atomic methods.
     pub(crate) transactions: Arc<Transactions>,
+    /// The memoized results of read-only methods.
+    pub(crate) memo: Memo,
     pub(crate) output_starts: OutputStarts,
     pub(super) functions: RunningFunctions,
     pub(crate) unbound_calls: UnboundCalls,
@@ -134,6 +137,7 @@ impl TurnExecutor {
             Transactions::new(node, locator.clone(), objects.clone(), durable.clone());
 
         Self {
+            memo: Memo::new(classes.runtime.memo_bytes_max()),
             classes,
             locator,
             guests: GuestRunner {

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::external_access::{AuthorizationState, ExternalAccess, RunMode};
 use super::field_scans;
 use super::message_checks::check_message;
+use super::purity::Purity;
 use super::value_expiry::{ValueExpiry, time_of};
 use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
 use crate::changes::write_buffer::{Lookup, WriteBuffer};
@@ -47,6 +48,8 @@ pub(crate) struct MethodAccess {
     /// The run has set an initial value. Its result is valid only if its changes commit, even if
     /// the method is read-only.
     pub(crate) has_initialized: bool,
+    /// Whether the host may memoize the result, if the method is read-only.
+    pub(crate) purity: Purity,
     /// The fields with their initial values, while the object does not exist. They become changes
     /// only if a write creates it.
     tentative: Option<Box<WriteBuffer>>,
@@ -76,6 +79,7 @@ impl MethodAccess {
             lease: None,
             workflow: None,
             has_initialized: false,
+            purity: Purity::default(),
             tentative: None,
             is_upgrading: false,
             sizes: BTreeMap::new(),
@@ -232,6 +236,10 @@ impl ObjectAccess for MethodAccess {
             || self.changes.expirations.has_time()
     }
 
+    fn note_impure(&self) {
+        self.purity.lose();
+    }
+
     fn set_upgrading(&mut self, is_upgrading: bool) {
         self.is_upgrading = is_upgrading;
         self.expiry.set_upgrading(&self.snapshot, is_upgrading);
@@ -278,6 +286,7 @@ impl ObjectAccess for MethodAccess {
             return fields.set(key, value, &self.snapshot.location.limits);
         }
         self.has_initialized = true;
+        self.note_impure();
         self.store(key, value)
     }
 
@@ -400,6 +409,7 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn connections(&mut self, call: &CallContext) -> Result<Vec<(ConnectionId, String)>, Problem> {
+        self.note_impure();
         self.note_read("connections.list", "");
         self.depend_on(Dependency::on_connections);
 
@@ -427,6 +437,7 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn now_ms(&self) -> u64 {
+        self.note_impure();
         self.snapshot.now_ms()
     }
 
@@ -462,6 +473,7 @@ impl ObjectAccess for MethodAccess {
         callee: Callee,
         until: Instant,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        self.note_impure();
         if self.workflow.is_some() {
             let detail = format!(
                 "the workflow called {callee} directly, which each of its turns would repeat"
@@ -478,6 +490,7 @@ impl ObjectAccess for MethodAccess {
     }
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
+        self.note_impure();
         self.external.outgoing_http(call, Some(&self.snapshot))
     }
 
@@ -555,6 +568,7 @@ impl ObjectAccess for MethodAccess {
         read: ObjectRead,
         until: Instant,
     ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        self.note_impure();
         let answer = (self.external).read(call, Some(&self.snapshot), class, read, until);
         let session = self.external.opened_session();
         match session.filter(|it| it.kind != SessionKind::Reader && *class == self.snapshot.class) {

@@ -22,6 +22,7 @@ pub(crate) mod method_access;
 mod method_hint;
 mod nested_calls;
 mod overtaken_queries;
+pub(crate) mod purity;
 mod questions;
 mod reads;
 mod rename_checks;

@@ -36,6 +36,7 @@ impl MetricSource for HostMetrics {
             .calls
             .encode_sizes(&view, "oprc_host_guest_memory_peak_bytes", help, out)?;
         self.encode_turns(metrics, out)?;
+        self.encode_memo(out)?;
         self.encode_runtime(out)?;
         let attempts = labeled(AttemptResult::LABELS, &metrics.attempts, "result");
         let help = "Runs of messages and asynchronous calls, by result.";
@@ -90,6 +91,16 @@ impl HostMetrics {
         out.gauge("oprc_host_mailboxes", help, counts.mailboxes)?;
         let help = "Turns that wait for an earlier turn of their object.";
         out.gauge("oprc_host_turns_queued", help, counts.waiting)
+    }
+
+    fn encode_memo(&self, out: &mut Encoder<'_>) -> fmt::Result {
+        let memo = &self.turns.memo;
+        let help = "Calls of read-only methods that got a memoized result.";
+        out.counter("oprc_host_memo_hits", help, memo.hits.get())?;
+        let help = "Calls of read-only methods that looked for a memoized result, and found none.";
+        out.counter("oprc_host_memo_misses", help, memo.misses.get())?;
+        let help = "Memory of the memoized results.";
+        out.gauge("oprc_host_memo_used_bytes", help, memo.bytes())
     }
 
     fn encode_runtime(&self, out: &mut Encoder<'_>) -> fmt::Result {

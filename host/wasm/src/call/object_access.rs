@@ -44,6 +44,14 @@ pub trait ObjectAccess: Any + Send {
         false
     }
 
+    /// Notes that the result of the run may depend on more than its code, its configuration, its
+    /// arguments and the fields of its object, or that the run has an effect such as a log line.
+    /// The host does not memoize such a result.
+    ///
+    /// An import must call this before it gives the guest any other input, unless it gets that
+    /// input from another method of this trait. The implementation notes those inputs itself.
+    fn note_impure(&self) {}
+
     /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write
     /// too; it commits nothing. And a workflow is not taken to use its state outside a step.
     fn set_upgrading(&mut self, _is_upgrading: bool) {}

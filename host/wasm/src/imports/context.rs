@@ -28,6 +28,7 @@ impl context::Host for StoreData {
     }
 
     fn invocation_id(&mut self) -> wasmtime::Result<String> {
+        self.access.note_impure();
         Ok(self.call.invocation.to_string())
     }
 
@@ -58,15 +59,18 @@ impl context::Host for StoreData {
     }
 
     fn user(&mut self) -> wasmtime::Result<Option<Identity>> {
+        self.access.note_impure();
         self.call.check_has_caller()?;
         Ok(identity(&self.call))
     }
 
     fn calling_class(&mut self) -> wasmtime::Result<Option<String>> {
+        self.access.note_impure();
         Ok(self.call.calling_class.clone())
     }
 
     fn has_client_left(&mut self) -> wasmtime::Result<bool> {
+        self.access.note_impure();
         Ok((self.client_left.as_ref()).is_some_and(CancellationToken::is_cancelled))
     }
 
@@ -76,6 +80,7 @@ impl context::Host for StoreData {
     }
 
     fn deadline(&mut self) -> wasmtime::Result<u64> {
+        self.access.note_impure();
         let deadline = self.deadline;
         let time_left = || {
             let time_left = deadline.saturating_duration_since(Instant::now());
@@ -88,6 +93,7 @@ impl context::Host for StoreData {
     }
 
     fn headers(&mut self) -> wasmtime::Result<Vec<(String, String)>> {
+        self.access.note_impure();
         self.call.check_has_caller()?;
         Ok(self
             .call

@@ -147,6 +147,10 @@ pub(crate) fn end_run<T>(
     };
     let result = result.map_err(|problem| name_refusal(problem, data.socket_refusal()));
     let result = result.map_err(|problem| uncaught_refusal(problem, data));
+    // The system can refuse memory to one run only, and the guest can go on without it.
+    if data.memory.exceeded().is_some() {
+        data.access.note_impure();
+    }
     let memory_bytes = data.memory.bytes();
     let is_deciding = data.is_authorizing && !data.call.is_replay;
     let StoreData {

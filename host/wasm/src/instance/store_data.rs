@@ -173,6 +173,8 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
 impl WasiView for StoreData {
     fn ctx(&mut self) -> WasiCtxView<'_> {
         let ctx = self.wasi.get_or_insert_with(|| {
+            // Each use of a clock, a random number or a standard stream needs this context.
+            self.access.note_impure();
             let workflow = self.access.workflow().map(|steps| steps.environment());
             let output = self.output.get_or_insert_with(|| {
                 let logger = guest_logger(&self.call, &*self.access);

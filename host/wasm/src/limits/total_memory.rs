@@ -65,6 +65,11 @@ impl TotalMemory {
         self.0 / 16
     }
 
+    /// The bytes for the memoized results of read-only methods.
+    pub(crate) fn memo_bytes(self) -> usize {
+        self.0 / 64
+    }
+
     /// The bytes for loaded components.
     pub(crate) fn code_bytes(self) -> usize {
         self.0 / 4

@@ -53,6 +53,7 @@ struct Shared {
     /// The lists of the static files of components, also of those that are not loaded.
     assets: Cache<Digest, Arc<Assets>>,
     allow_team_async: bool,
+    memo_bytes_max: usize,
 }
 
 /// The idle instance of a workflow refers to its component, and that to all idle instances.
@@ -141,7 +142,13 @@ impl Runtime {
             loaded: LoadedComponents::new(code_bytes_max, config.components_max),
             loads: LoadCounts::default(),
             allow_team_async: config.allow_team_async,
+            memo_bytes_max: memory.memo_bytes(),
         })))
+    }
+
+    /// The host's budget for the memoized results of read-only methods, in bytes.
+    pub fn memo_bytes_max(&self) -> usize {
+        self.0.memo_bytes_max
     }
 
     /// The components on this host's disk.

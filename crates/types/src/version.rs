@@ -159,6 +159,8 @@ pub enum Feature {
     AcceptedChanges,
     /// The status of a host has its reclaimable disk space and its old message backlogs.
     StorageStatus,
+    /// A message reaches another partition of the same Raft group with the entry that sends it.
+    DirectMessages,
 }
 
 impl Feature {
@@ -191,6 +193,7 @@ impl Feature {
             | Self::TypedCalls
             | Self::AcceptedChanges
             | Self::StorageStatus
+            | Self::DirectMessages
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

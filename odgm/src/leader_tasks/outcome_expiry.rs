@@ -52,7 +52,7 @@ async fn propose_time(partition: &Partition, batch: CommitBatch) -> bool {
             batch,
             commands: Vec::new(),
         }],
-        cross_partition: Vec::new(),
+        ..SharedCommits::default()
     });
     run_command(partition.raft(), entry.into()).await.is_ok()
 }

@@ -4,7 +4,8 @@
 //! 1. The sender's commit [sends](send) it: into the outbox for the receiver's partition, or into
 //!    the timers of the sender's partition if it is not due yet.
 //! 2. `leader_tasks/relay.rs` delivers the outbox, and repeats deliveries until they succeed. The
-//!    receiver's partition accepts each message exactly once.
+//!    receiver's partition accepts each message exactly once. Within one Raft group, the sender's
+//!    entry does this step itself.
 //! 3. Accepted messages wait in delivery queues, one for each pair of sender and receiver. The
 //!    first message of each queue is ready, and runs as a turn.
 //! 4. The turn's commit [settles](settle) the message in the same log entry.

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::Problem;
+use oprc_types::version::Feature;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -182,7 +183,9 @@ impl Proposer {
             callers.push(submission.caller);
             guards.push((submission.intent, submission.permit));
         }
-        let (commits, reply_indexes) = builder.finish();
+        let (mut commits, reply_indexes) = builder.finish();
+        let version = self.group.rpc().client().version.get();
+        commits.has_direct_messages = version.has(Feature::DirectMessages);
         let callers = callers.into_iter().zip(reply_indexes).collect();
         let (sender, outcome) = oneshot::channel();
         // The task ends with the entry, at the latest when the group is dropped. So it must not

@@ -172,6 +172,7 @@ mod tests {
         let SharedCommits {
             partitions,
             cross_partition,
+            ..
         } = entry;
         let commits = partitions.iter().flat_map(|one| &one.batch.commits);
         let objects: Vec<_> = commits.map(|commit| commit.object.as_str()).collect();

@@ -69,6 +69,10 @@ pub(crate) struct SharedCommits {
     /// The commits of `partitions` that take effect together, in the order of their submission.
     #[prost(message, repeated, tag = "2")]
     pub(crate) cross_partition: Vec<CrossPartitionCommit>,
+    /// Messages between partitions of the group arrive with this entry, unless earlier messages
+    /// wait in their outbox. `Feature::DirectMessages`.
+    #[prost(bool, tag = "3")]
+    pub(crate) has_direct_messages: bool,
 }
 
 /// Commits to different objects in one entry, in one or more partitions. All of them take effect,

@@ -31,6 +31,8 @@ fn the_host_dies_at_each_step() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let _logs_on_panic = server.show_logs_on_panic();
+        // Only messages between Raft groups pass an outbox.
+        server.tune("groups", "16");
         server.launch().await;
         let class = Class::deploy(&server, "Crash", guests::mailer(), "").await;
         let mut expected = BTreeMap::new();

@@ -49,6 +49,7 @@ pub(crate) use self::dead_letters::{add_released, erase as erase_dead_letters};
 pub(crate) use self::deletion::{cancel_all, requested_erasure, store_erasure_time};
 pub(crate) use self::delivery_queues::is_ready;
 pub(crate) use self::invocation_index::mark_cancelled;
+pub(crate) use self::outbox::{Arrivals, hold_departures, receive, release_departures};
 pub(crate) use self::schedules::purge as purge_schedules;
 #[cfg(test)]
 pub(crate) use self::send::send;

@@ -4,9 +4,15 @@
 //! stores the number of the last message that it has accepted, and accepts only the next one. So
 //! deliveries may be repeated, reordered or lost.
 //!
+//! Partitions of one Raft group apply the same entries. So a message between them needs no number:
+//! the entry that sends the message also queues it in the receiving partition. Such a *direct*
+//! message must not overtake others, so it requires an empty outbox.
+//!
 //! After `oprc cluster recover`, one of the two partitions may lack its last entries. A sender then
 //! skips all numbers that it may have used in them. A receiver passes over the messages that it has
 //! lost and the sender has deleted.
+
+use std::collections::BTreeMap;
 
 use oprc_types::id::PartitionId;
 
@@ -19,6 +25,31 @@ use crate::records::{
     AcceptMessages, JournalEvent, Message, MessageKind, OutboxRecord, TrimOutbox,
 };
 
+/// The direct messages of an entry, by their receiving partition, in the order of their sending.
+pub(crate) type Arrivals = BTreeMap<PartitionId, Vec<Message>>;
+
+/// Holds back the messages for other partitions until [`release_departures`].
+pub(crate) fn hold_departures(messages: &mut MessageTransaction<'_>) {
+    messages.departures = Some(Vec::new());
+}
+
+/// Adds the held messages to `arrivals` if they can be direct, and to their outboxes otherwise. The
+/// caller must [`receive`] all arrivals in the same entry.
+pub(crate) fn release_departures(
+    messages: &mut MessageTransaction<'_>,
+    is_in_group: impl Fn(PartitionId) -> bool,
+    arrivals: &mut Arrivals,
+) -> Result<(), OdgmError> {
+    for (to_partition, message) in messages.departures.take().unwrap_or_default() {
+        if is_in_group(to_partition) && outbox(messages, to_partition)?.depth() == 0 {
+            arrivals.entry(to_partition).or_default().push(message);
+        } else {
+            route(messages, &message, to_partition)?;
+        }
+    }
+    Ok(())
+}
+
 /// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is
 /// in this partition.
 pub(super) fn route(
@@ -28,6 +59,10 @@ pub(super) fn route(
 ) -> Result<(), OdgmError> {
     if to_partition == messages.partition {
         return receive(messages, message);
+    }
+    if let Some(departures) = &mut messages.departures {
+        departures.push((to_partition, message.clone()));
+        return Ok(());
     }
     let mut outbox = outbox(messages, to_partition)?;
     let number = outbox.take_number(messages.sequences_after);
@@ -40,7 +75,10 @@ pub(super) fn route(
 
 /// Queues a message for this partition. The reply to a step needs no turn: it goes into the journal
 /// of its workflow.
-fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(), OdgmError> {
+pub(crate) fn receive(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+) -> Result<(), OdgmError> {
     // Other messages must not delay the cancellation of a known child. It is still queued, for a
     // call that is forwarded, or turns out to be a workflow only when it runs.
     if message.kind() == MessageKind::CancelChild {

@@ -51,6 +51,9 @@ pub(crate) struct MessageTransaction<'s> {
     /// New values by key; `None` for a deleted record.
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     pub(super) wakeups: Wakeups,
+    /// The messages for other partitions, while [`super::outbox::hold_departures`] keeps them out
+    /// of the outboxes.
+    pub(super) departures: Option<Vec<(PartitionId, Message)>>,
     /// How the entry changes the counters of classes.
     pub(crate) usage: BTreeMap<ClassId, ClassUsage>,
     /// The ends of task groups, which the caller moves to the event log.
@@ -76,6 +79,7 @@ impl<'s> MessageTransaction<'s> {
             now_ms: None,
             changes: BTreeMap::new(),
             wakeups: Wakeups::default(),
+            departures: None,
             usage: BTreeMap::new(),
             events: Vec::new(),
         }
@@ -84,6 +88,7 @@ impl<'s> MessageTransaction<'s> {
     /// Returns the changed records by key, `None` for those to delete, and the tasks to wake once
     /// they are stored.
     pub(crate) fn finish(self) -> (BTreeMap<Vec<u8>, Option<Vec<u8>>>, Wakeups) {
+        debug_assert!(self.departures.is_none(), "held messages would be lost");
         (self.changes, self.wakeups)
     }
 

@@ -68,6 +68,7 @@ fn entry(batches: [Vec<Commit>; 3], together: &[&[(u32, u32)]]) -> SharedCommits
     SharedCommits {
         partitions: partitions.collect(),
         cross_partition: cross_partition.collect(),
+        has_direct_messages: false,
     }
 }
 

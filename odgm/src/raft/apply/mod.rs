@@ -3,6 +3,8 @@
 
 #[cfg(test)]
 mod cross_partition_tests;
+#[cfg(test)]
+mod direct_message_tests;
 mod entry_applier;
 #[cfg(test)]
 mod fixture_tests;

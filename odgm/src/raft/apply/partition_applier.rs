@@ -10,10 +10,11 @@ use crate::events::EventWriter;
 use crate::index::extent::Footprint;
 use crate::locks::ObjectLocks as _;
 use crate::messaging::{
-    MessageTransaction, Messages, purge_schedules, purge_timers, send_parked_timers, settle_purged,
+    MessageTransaction, Messages, hold_departures, purge_schedules, purge_timers, receive,
+    send_parked_timers, settle_purged,
 };
 use crate::raft::types::LogId;
-use crate::records::{CommitBatch, CommitReply, IndexChange, IndexOperation, PurgeClass};
+use crate::records::{CommitBatch, CommitReply, IndexChange, IndexOperation, Message, PurgeClass};
 use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite, put_writes};
 use crate::storage::{ReplicaState, Wakeups};
 
@@ -94,6 +95,24 @@ impl PartitionApplier {
         Ok(replies)
     }
 
+    /// Adds direct messages to the batch of an entry that has no commits to this partition.
+    /// `now_ms` is the proposing leader's clock.
+    pub(super) fn put_arrivals(
+        &mut self,
+        batch: &mut WriteBatch,
+        arrived: &[Message],
+        at: &LogId,
+        now_ms: u64,
+    ) -> Result<(), OdgmError> {
+        self.is_changed = true;
+        let mut messages = begin_messages(&self.state, at, now_ms);
+        for message in arrived {
+            receive(&mut messages, message)?;
+        }
+        self.wakeups = Messages(&self.state).put(batch, messages);
+        Ok(())
+    }
+
     pub(super) fn apply_purge(
         &mut self,
         batch: &mut WriteBatch,
@@ -161,13 +180,17 @@ pub(super) fn begin_commits<'s, 'a>(
     state: &'s ReplicaState,
     commits: &'a CommitBatch,
     at: &LogId,
+    has_direct_messages: bool,
 ) -> Result<BatchApplier<'s, 'a, ReplicaState>, OdgmError> {
     debug_assert!(
         !state.has_staged_changes(),
         "invariant 4: an entry sees all changes of the entries before it"
     );
 
-    let messages = begin_messages(state, at, commits.now_ms);
+    let mut messages = begin_messages(state, at, commits.now_ms);
+    if has_direct_messages {
+        hold_departures(&mut messages);
+    }
     let position = numbers(at).position;
     BatchApplier::new(state, messages, commits, at.leader_id.term, position)
 }

@@ -16,13 +16,14 @@ use super::partition_applier::{PartitionApplier, begin_commits};
 use super::snapshot::SnapshotTarget;
 use crate::error::OdgmError;
 use crate::index::extent::Footprint;
+use crate::messaging::{Arrivals, receive, release_departures};
 use crate::raft::log::log_codec;
 use crate::raft::types::{LogId, Replies, Reply, StoredMembership};
 use crate::records::{
     AppliedRecord, CommitReply, GroupPartitions, MessageReply, NO_REPLICA, NumberRecord, Rejection,
     SharedCommits, SharedEntry, SharedOperation, SplitGroup,
 };
-use crate::state_machine::apply_cross_partition;
+use crate::state_machine::{BatchApplier, apply_cross_partition};
 use crate::storage::key_layout::KeySpace;
 use crate::storage::{FIRST_GENERATION, PartitionStates, ReplicaState, put_generation};
 
@@ -120,12 +121,13 @@ impl SharedLog {
             .iter()
             .map(|commits| Some(self.partitions.get(&commits.partition)?.state().clone()))
             .collect();
+        let has_direct_messages = commits.has_direct_messages;
         let mut replies = Replies::default();
         let mut batches = Vec::with_capacity(states.len());
         for (state, commits) in states.iter().zip(&commits.partitions) {
             let mut begun = state
                 .as_deref()
-                .map(|state| begin_commits(state, &commits.batch, at))
+                .map(|state| begin_commits(state, &commits.batch, at, has_direct_messages))
                 .transpose()?;
             for command in &commits.commands {
                 replies.commands.push(match &mut begun {
@@ -143,15 +145,37 @@ impl SharedLog {
             }
         }
 
+        // Direct messages arrive after all commits of the entry, as if the next entry had them.
+        let mut arrivals = Arrivals::new();
+        let is_in_group = |partition| self.partitions.contains_key(&partition);
+        let mut finished = Vec::with_capacity(batches.len());
+        for begun in batches {
+            let mut applied = begun.map(BatchApplier::finish).transpose()?;
+            if let Some(applied) = &mut applied {
+                release_departures(&mut applied.messages, is_in_group, &mut arrivals)?;
+            }
+            finished.push(applied);
+        }
+
         let decided = &mut replies.commits;
-        decided.reserve(2 * batches.len());
-        for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
-            match (self.partitions.get_mut(&commits.partition), begun) {
-                (Some(partition), Some(begun)) => {
-                    decided.extend(partition.put_commits(batch, begun.finish()?, at)?);
+        decided.reserve(2 * finished.len());
+        let mut now_ms = 0;
+        for (applied, commits) in finished.into_iter().zip(&commits.partitions) {
+            now_ms = now_ms.max(commits.batch.now_ms);
+            match (self.partitions.get_mut(&commits.partition), applied) {
+                (Some(partition), Some(mut applied)) => {
+                    for message in arrivals.remove(&commits.partition).unwrap_or_default() {
+                        receive(&mut applied.messages, &message)?;
+                    }
+                    decided.extend(partition.put_commits(batch, applied, at)?);
                 }
                 _ => decided.extend(commits.batch.commits.iter().map(|_| moved_reply(at))),
             }
+        }
+        for (number, arrived) in arrivals {
+            let absent = || OdgmError::corrupt("a direct message", "its partition has left");
+            let partition = self.partitions.get_mut(&number).ok_or_else(absent)?;
+            partition.put_arrivals(batch, &arrived, at, now_ms)?;
         }
         Ok(Reply::Commits(replies))
     }

@@ -45,7 +45,7 @@ fn apply(
     machine.apply_or_halt(&entry).unwrap()
 }
 
-fn run(machine: &mut EntryApplier, index: u64, operation: SharedOperation) -> Reply {
+pub(super) fn run(machine: &mut EntryApplier, index: u64, operation: SharedOperation) -> Reply {
     apply(
         machine,
         index,
@@ -84,7 +84,7 @@ pub(crate) fn create(
         index,
         SharedOperation::Commits(SharedCommits {
             partitions,
-            cross_partition: Vec::new(),
+            ..SharedCommits::default()
         }),
     ) {
         Reply::Commits(replies) => replies.commits,

@@ -45,6 +45,7 @@ fn cross_partition_commit() -> Command {
     let commits = SharedCommits {
         partitions: [4, 6].map(commits).into(),
         cross_partition: vec![CrossPartitionCommit { parts }],
+        has_direct_messages: false,
     };
     Command::from(SharedOperation::Commits(commits))
 }

@@ -18,6 +18,9 @@ _STATELESS: dict[str, Callable[..., Any]] = {
     "seed": refusal(RuntimeError, "a workflow cannot seed a shared generator; use Random(seed)"),
 }
 
+# The methods that read or replace the state of a generator.
+_STATEFUL = (*_STATELESS, "getstate", "setstate")
+
 # The generator behind the functions of the module.
 _default: random.Random = vars(random)["_inst"]
 _seed = random.Random.seed
@@ -28,7 +31,7 @@ _generators: dict[int, random.Random] = {}
 def begin_import() -> None:
     """Collects the generators that are seeded from the system, until `end_import`."""
     random.Random.seed = _note_seed  # type: ignore[method-assign]
-    for name in _STATELESS:
+    for name in _STATEFUL:
         setattr(random, name, _late_bound(name))
     vars(random)["seed"] = _seed_default
 
@@ -38,7 +41,7 @@ def end_import() -> None:
 
 
 def begin_call() -> None:
-    """componentize-py itself seeds the default generator."""
+    """componentize-py itself seeds the default generator, through `_seed_default`."""
     for generator in _generators.values():
         generator.seed()
 
@@ -49,6 +52,7 @@ def draw_from_host() -> None:
     The host gives each replay of a workflow the same numbers. A generator with a state of its own
     would not, because a replay skips the steps that have drawn from it.
     """
+    _cancel_deferred_seed()
     for generator in (_default, *_generators.values()):
         vars(generator).update(_STATELESS)
 
@@ -59,7 +63,38 @@ def _late_bound(name: str) -> Callable[..., Any]:
 
 
 def _seed_default(a: Any = None, version: int = 2) -> None:
-    _default.seed(_system.getrandbits(_SEED_BITS) if a is None else a, version)
+    """Defers a seed from the system until the first use of the generator.
+
+    The host does not memoize the result of a call that has drawn a random number.
+    """
+    _cancel_deferred_seed()
+    is_in_workflow = "seed" in vars(_default)
+    if a is None and not is_in_workflow:
+        vars(_default).update(_SEEDING_FIRST)
+    else:
+        _default.seed(a, version)
+
+
+def _cancel_deferred_seed() -> bool:
+    """Returns whether the default generator was still waiting for its seed."""
+    is_deferred = vars(_default).get("seed") is _SEEDING_FIRST["seed"]
+    if is_deferred:
+        for name in _SEEDING_FIRST:
+            del vars(_default)[name]
+    return is_deferred
+
+
+def _seeding_first(name: str) -> Callable[..., Any]:
+    def method(*args: Any, **kwargs: Any) -> Any:
+        if _cancel_deferred_seed():
+            _seed(_default, _system.getrandbits(_SEED_BITS))
+        return getattr(_default, name)(*args, **kwargs)
+
+    return method
+
+
+# What replaces the methods of the default generator while its seed is deferred.
+_SEEDING_FIRST = {name: _seeding_first(name) for name in _STATEFUL}
 
 
 def _note_seed(self: random.Random, a: Any = None, version: int = 2) -> None:

@@ -33,6 +33,9 @@ pub(super) const COMMITS_IN_FLIGHT_MAX: usize = 256;
 /// may be larger.
 pub(super) const BYTES_IN_FLIGHT_MAX: usize = 4 * 1024 * 1024;
 
+/// From this number of writes on, building a map costs less than inserting each write.
+const BUILT_WRITES_MIN: usize = 16;
+
 /// The commits of one object that are in flight.
 #[derive(Default)]
 pub(crate) struct CommitPipeline {
@@ -156,15 +159,21 @@ impl CommitPipeline {
         };
         let bytes = writes.iter().map(size).sum();
         inner.bytes += bytes;
-        let keys = writes.into_iter().map(|(key, value)| {
-            inner.fields.insert(key.clone(), (value, number));
-            key
-        });
+        let keys = writes.iter().map(|(key, _)| key.clone()).collect();
+        let is_long = writes.len() >= BUILT_WRITES_MIN;
+        let writes = writes
+            .into_iter()
+            .map(|(key, value)| (key, (value, number)));
+        if is_long && inner.fields.is_empty() {
+            inner.fields = writes.collect();
+        } else {
+            inner.fields.extend(writes);
+        }
 
         let commit = Arc::new(InFlightCommit {
             number,
             invocation: invocation.into(),
-            keys: keys.collect(),
+            keys,
             bytes,
             result: SetOnce::new(),
         });
@@ -178,13 +187,14 @@ impl CommitPipeline {
         inner.commits.retain(|other| other.number != commit.number);
         inner.bytes -= commit.bytes;
         inner.aborted |= !succeeded;
+        if inner.commits.is_empty() {
+            inner.aborted = false;
+            inner.fields.clear();
+        }
         for key in &commit.keys {
             if matches!(inner.fields.get(key), Some((_, number)) if *number == commit.number) {
                 inner.fields.remove(key);
             }
-        }
-        if inner.commits.is_empty() {
-            inner.aborted = false;
         }
 
         drop(inner);

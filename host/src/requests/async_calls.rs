@@ -277,34 +277,45 @@ pub(crate) async fn read_invocation(
         cancel(turns, running, &location, &read.fingerprint).await?;
     }
     let until = deadline.min(Instant::now() + Duration::from_millis(read.wait_ms));
+    let read_here = || {
+        let other_call = |_: &str| not_found("another call has used its key since");
+        let found = location.read(running, &read.fingerprint, other_call)?;
+        found.ok_or_else(|| not_found("it never existed, or its result has expired"))
+    };
     let read_now = || async {
         let partition = &location.partition;
         partition
             .confirm_leadership(Consistency::Linearizable)
             .await?;
-        let other_call = |_: &str| not_found("another call has used its key since");
-        let found = location.read(running, &read.fingerprint, other_call)?;
-        found.ok_or_else(|| not_found("it never existed, or its result has expired"))
+        read_here()
     };
     if read.wait_ms == 0 {
         return read_now().await;
     }
     let waiting = running.wait(&location.class, location.key.clone())?;
-    loop {
-        let changed = waiting.changed.notified(); // before the read, so that no change is missed
-        let invocation = read_now().await?;
-        let ends_wait = matches!(
+    let ends_wait = |invocation: &Invocation| {
+        let has_result = matches!(
             invocation.state(),
             InvocationState::Done | InvocationState::Failed | InvocationState::Paused
         );
-        if ends_wait || Instant::now() >= until || ending.is_cancelled() {
-            return Ok(invocation);
+        has_result || Instant::now() >= until || ending.is_cancelled()
+    };
+    let mut is_notified = false;
+    loop {
+        let changed = waiting.changed.notified(); // before the read, so that no change is missed
+        // Each turn of a workflow notifies. A state that is not returned needs no majority.
+        let goes_on = is_notified && read_here().is_ok_and(|it| !ends_wait(&it));
+        if !goes_on {
+            let invocation = read_now().await?;
+            if ends_wait(&invocation) {
+                return Ok(invocation);
+            }
         }
-        tokio::select! {
-            () = changed => {}
-            () = ending.cancelled() => {}
-            () = sleep_until(until.min(Instant::now() + POLL_INTERVAL)) => {}
-        }
+        is_notified = tokio::select! {
+            () = changed => true,
+            () = ending.cancelled() => false,
+            () = sleep_until(until.min(Instant::now() + POLL_INTERVAL)) => false,
+        };
     }
 }
 

@@ -74,9 +74,9 @@ impl ObjectSnapshot {
         counts_timers: bool,
     ) -> Result<FieldPage, OdgmError> {
         let (items, more) = self.fields(range)?;
-        let count_timers = || self.reader.guest_timers(self.class, &self.object);
+        let timers = || self.reader.guest_timers(self.class, &self.object);
         Ok(FieldPage {
-            timers: (counts_timers && !more).then(count_timers).transpose()?,
+            timers: (counts_timers && !more).then(timers).transpose()?,
             tag: self.head.tag,
             expires_at_ms: self.field_times(&items)?,
             object_expires_at_ms: self.object_time()?,

@@ -6,6 +6,7 @@ mod dev;
 mod doctor;
 mod each;
 mod export;
+mod export_pages;
 mod generated_clients;
 mod grids;
 mod large_objects;

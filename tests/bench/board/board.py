@@ -63,7 +63,7 @@ class Board:
             self.cards[f"c{n}"] = Card(f"c{n}", f"{n:x>73}", "todo", "ann", created_at)
 
     @readonly
-    def view(self) -> View:
+    def view(self, nonce: int | None = None) -> View:
         return View(self.title, sorted(self.cards.values(), key=lambda card: card.created_at))
 
     def move_card(self, id: str) -> None:

@@ -75,8 +75,10 @@ impl Board {
         }
     }
 
-    /// Returns all cards, with the oldest one first.
-    pub fn view(&self) -> View {
+    /// Returns all cards, with the oldest one first. A call with a new `nonce` finds no memoized
+    /// result.
+    pub fn view(&self, nonce: Option<u32>) -> View {
+        let _ = nonce;
         let mut cards: Vec<_> = self.cards.values().cloned().collect();
         cards.sort_by_key(|card| card.created_at);
         let title = self.title.clone();

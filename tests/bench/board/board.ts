@@ -27,7 +27,7 @@ export class Board {
   }
 
   /** @readonly */
-  view() {
+  view(_nonce?: number) {
     const cards = [...this.cards.values()].toSorted((a, b) => +a.createdAt - +b.createdAt);
     return { title: this.title, cards };
   }

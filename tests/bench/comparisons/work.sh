@@ -37,17 +37,30 @@ start_workerd_boards() {
 oprc_work() { load --objects "$boards" --call "Board/\$1 $1 $($2)"; }
 workerd_work() { load --objects "$boards" --post "/board/\$1/$1 $($2)"; }
 
-nothing() { echo '[]'; }
+# Views of one board with so many different arguments that each call misses the memoized results.
+oprc_first_views() { load --objects 1000000 --call "Board/0 view [\$1]"; }
+workerd_first_views() { load --objects 1000000 --post "/board/0/view [\$1]"; }
+
+# Each client moves a card, and then views that board 20 times. $1 is the option of `oprc-bench` for
+# a request, and $2 is the beginning of each request.
+mostly_views() {
+  local view requests=("$1" "$2moveCard $(card)")
+  for ((view = 0; view < 20; view++)); do requests+=("$1" "$2view []"); done
+  load --objects "$boards" "${requests[@]}"
+}
+oprc_mostly_views() { mostly_views --call "Board/\$1 "; }
+workerd_mostly_views() { mostly_views --post "/board/\$1/"; }
+
 card() { echo "[\"c\$2\"]"; }
 team() { echo '["red"]'; }
 
-# Compares method $2 with the arguments $3 under the title $1.
-compare_method() {
+# Compares the loads oprc_$2 and workerd_$2 under the title $1. They get the other arguments.
+compare_board() {
   local language
   for language in "${languages[@]}"; do
-    add_builds "$language" ", ${board_classes[$language]}" oprc_work "$2" "$3"
+    add_builds "$language" ", ${board_classes[$language]}" "oprc_$2" "${@:3}"
   done
-  add_load workerd "workerd $(version workerd)" workerd_work "$2" "$3"
+  add_load workerd "workerd $(version workerd)" "workerd_$2" "${@:3}"
   compare_loads "$1, $clients clients"
 }
 
@@ -58,8 +71,9 @@ compare_work() {
   start_peer workerd workerd
   [[ ! -v urls_of[workerd] ]] || start_workerd_boards
 
-  compare_method "The view of a board with 300 cards" view nothing
-  compare_method "A moved card" moveCard card
-  compare_method "20 KB of nested arguments, stored" savePlan plan
-  boards=1 compare_method "A query of 50 objects with three fields" boardsOf team
+  compare_board "The view of a board with 300 cards, 20 reads for each write" mostly_views
+  compare_board "The view of a board with 300 cards, a cache miss" first_views
+  compare_board "A moved card" work moveCard card
+  compare_board "20 KB of nested arguments, stored" work savePlan plan
+  boards=1 compare_board "A query of 50 objects with three fields" work boardsOf team
 }

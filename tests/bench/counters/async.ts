@@ -1,4 +1,6 @@
 // The counter of sync.ts with async methods, which make its component an async one.
+import { context } from "oprc-sdk";
+
 export class Counter {
   count = 0;
 
@@ -9,6 +11,7 @@ export class Counter {
 
   /** @readonly */
   async value(): Promise<number> {
+    void context.callingClass; // so that the host does not memoize the result
     return this.count;
   }
 }

@@ -1,5 +1,6 @@
 """The counter of guest-examples/counter, for tests/bench/compare."""
 
+import time
 from dataclasses import dataclass
 
 from oprc_sdk import readonly
@@ -15,4 +16,5 @@ class Counter:
 
     @readonly
     def value(self) -> int:
+        time.monotonic()  # so that the host does not memoize the result
         return self.count

@@ -1,4 +1,6 @@
 // The counter of guest-examples/counter, for tests/bench/compare.
+import { context } from "oprc-sdk";
+
 export class Counter {
   count = 0;
 
@@ -9,6 +11,7 @@ export class Counter {
 
   /** @readonly */
   value(): number {
+    void context.callingClass; // so that the host does not memoize the result
     return this.count;
   }
 }

@@ -11,6 +11,7 @@ export class Light {
 
   /** @readonly */
   read(): number {
+    void context.callingClass; // so that the host does not memoize the result
     return this.count;
   }
 }
@@ -33,6 +34,7 @@ export class Product {
    * @public @readonly
    */
   render(): number {
+    void context.callingClass; // so that the host does not memoize the result
     let hash = 0;
     for (let round = 0; round < 150_000; round++) hash = (hash * 31 + round) % 1_000_003;
     return hash;

@@ -46,9 +46,10 @@ pub(crate) struct BenchArgs {
     pub(crate) calls: Vec<CallTemplate>,
     /// Measure POST requests of this path and body: PATH [JSON]
     ///
-    /// This also measures other HTTP servers. $1 and $2 have the same meaning as in --call.
+    /// This also measures other HTTP servers. $1, $2 and a repeated flag have the same meaning as
+    /// in --call.
     #[arg(long, value_name = "REQUEST", value_parser = RequestTemplate::parse)]
-    post: Option<RequestTemplate>,
+    post: Vec<RequestTemplate>,
     /// Measure GET requests of this path, like --post
     #[arg(long, value_name = "PATH", value_parser = RequestTemplate::parse_get)]
     get: Option<RequestTemplate>,
@@ -119,9 +120,9 @@ pub(crate) enum Format {
 }
 
 impl BenchArgs {
-    /// The request of `--post` or `--get`.
-    pub(crate) fn request(&self) -> Option<&RequestTemplate> {
-        self.post.as_ref().or(self.get.as_ref())
+    /// The requests of `--post` or `--get`.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &RequestTemplate> {
+        self.post.iter().chain(&self.get)
     }
 }
 

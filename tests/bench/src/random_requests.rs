@@ -61,10 +61,7 @@ fn socket_call(call: &CallTemplate, choice: [u32; 2]) -> Bytes {
 
 /// The requests of `--post`, `--get` or `--call`.
 fn templates(args: &BenchArgs) -> Vec<RequestTemplate> {
-    if let Some(request) = args.request() {
-        return vec![request.clone()];
-    }
-    let requests = args.calls.iter().map(|call| {
+    let calls = args.calls.iter().map(|call| {
         let path = object_path(
             args,
             &call.class,
@@ -73,7 +70,7 @@ fn templates(args: &BenchArgs) -> Vec<RequestTemplate> {
         );
         RequestTemplate::post(path, call.payload.clone())
     });
-    requests.collect()
+    args.requests().cloned().chain(calls).collect()
 }
 
 /// Creates objects with these fields, a JSON object. The path and the fields can have placeholders

@@ -56,6 +56,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.get(at("/objects")), "read"),
         (http.post(at("/query")).json(&json!({})), "read"),
         (http.post(at("/walk")).json(&json!({})), "read"),
+        (http.post(at("/export")).json(&json!({})), "read"),
         (http.get(at("/work")), "read"),
         (http.get(at("/work/w")), "read"),
         (
@@ -73,6 +74,11 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.call("OPTIONS", at("/http/x/y")), "call"),
         (http.put(at("/objects/o")).json(&whole), "write"),
         (http.patch(at("/objects/o")).json(&whole), "write"),
+        (
+            http.post(at("/writes"))
+                .json(&json!({ "objects": { "o": whole } })),
+            "write",
+        ),
         (http.delete(at("/objects/o")), "write"),
         (http.put(at("/objects/o/fields/x")).octets("1"), "write"),
         (http.delete(at("/objects/o/fields/x")), "write"),

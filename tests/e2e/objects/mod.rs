@@ -1,10 +1,12 @@
 //! Clients read, write, list and query objects without calling a method.
 
+mod bulk_writes;
 mod conditional_create;
 mod edits;
 mod expiry;
 pub(crate) mod expiry_of_values;
 mod json_forms;
+mod large_writes;
 mod lifetimes;
 mod listing;
 mod listing_fields;

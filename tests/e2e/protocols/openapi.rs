@@ -193,6 +193,11 @@ async fn objects_and_fields(class: &Class) -> Vec<Reply> {
             .await
             .expect(200),
         class.object("p").put(&json!({})).send().await.expect(201),
+        http.post(at("/writes?only_new=true"))
+            .json(&json!({ "objects": { "p": { "fields": {} } } }))
+            .send()
+            .await
+            .expect(200),
         object
             .patch(&json!({ "d": null, "a": { "$delete": true } }))
             .send()
@@ -200,6 +205,7 @@ async fn objects_and_fields(class: &Class) -> Vec<Reply> {
             .expect(200),
         object.get().await.expect(200),
         (http.post(at("/walk")).json(&json!({})).send().await).expect(200),
+        (http.post(at("/export")).json(&json!({})).send().await).expect(200),
         http.get(at("/objects/o?consistency=stale"))
             .send()
             .await

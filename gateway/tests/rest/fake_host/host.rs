@@ -384,6 +384,7 @@ impl FakeHost {
             | Op::TryUpgrade(_)
             | Op::TryWorkflows(_)
             | Op::TryMessages(_)
+            | Op::WriteObjects(_)
             | Op::Backup(_) => {
                 return Err(Problem::new(Code::Invalid, "this host has no grid"));
             }

@@ -94,6 +94,7 @@ fn reads(at: &Attempt<'_>) -> Vec<Row> {
         at.rest("POST CLASS/walk")
             .json(&json!({ "query": { "fields": ["text"] } }))
             .shows(SECRET),
+        at.rest("POST CLASS/export").json(&json!({})).shows(SECRET),
         at.rest("GET OBJECT").shows(SECRET),
         at.rest("GET OBJECT/fields").shows(SECRET),
         at.rest("GET OBJECT/fields/{key=text}").shows(SECRET),
@@ -344,6 +345,8 @@ fn writes(at: &Attempt<'_>) -> Vec<Row> {
             .by(Owner),
         at.rest("PUT OBJECT").json(&fields),
         at.rest("PATCH OBJECT").json(&fields),
+        at.rest("POST CLASS/writes")
+            .json(&json!({ "objects": { "new": fields } })),
         at.rest("PUT OBJECT/fields/{key=text}")
             .with(|call| call.octets(r#""1""#)),
         at.rest("DELETE OBJECT/fields/{key=text}"),

@@ -193,6 +193,12 @@ pub fn bill(edition: u8) -> Bytes {
     replace_mark(&built("tests/guests/bill"), &mark(1), &mark(edition))
 }
 
+/// From `tests/guests`: has an expensive read-only method, in an edition from 0 to 9.
+pub fn viewer(edition: u8) -> Bytes {
+    let mark = |edition| format!("viewer-edition-{edition}");
+    replace_mark(&built("tests/guests/viewer"), &mark(0), &mark(edition))
+}
+
 /// A class whose state declares initial values and orders.
 pub fn initial_values() -> Bytes {
     built("tests/guests/initial_values")

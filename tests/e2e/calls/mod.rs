@@ -7,6 +7,8 @@ mod deadlines;
 mod failed_turns;
 mod idempotency_keys;
 mod linearizable;
+pub(crate) mod memoization;
+mod memoized_results;
 mod readonly_methods;
 mod stored_outcomes;
 mod turns;

@@ -8,6 +8,7 @@ mod expiry;
 mod generated_types;
 mod guide_pages;
 mod jobs;
+mod memoization;
 mod packages;
 mod project_deployments;
 mod projects;

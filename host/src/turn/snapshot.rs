@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,9 @@ use tokio::time::Instant;
 use super::object_location::ObjectLocation;
 use crate::changes::write_buffer::Lookup;
 use crate::mailbox::commit_pipeline::SpeculativeState;
+
+/// After this many lookups of expiry times, a search for all of them is cheaper than further ones.
+const TIME_LOOKUPS_BEFORE_SEARCH: usize = 16;
 
 /// An object as an attempt of a turn, or a read-only method, found it. It is boxed, because it
 /// passes through many futures, and each of them would copy it.
@@ -49,6 +53,10 @@ pub(crate) struct TurnSnapshot {
     /// The field with the state version, once [`Self::is_outdated`] has read it. The runtime asks
     /// for it again, and in a large object each read goes to the database.
     state_version: OnceLock<Option<Bytes>>,
+    /// The calls of [`Self::field_time`] so far.
+    time_lookups: AtomicUsize,
+    /// See [`Reader::lacks_field_times`]. Each read and write of a field asks for its time.
+    lacks_times: OnceLock<bool>,
     /// See [`Self::admit`].
     admission: Option<Result<AwaitedCall, Handover>>,
     /// Keeps the leader ready to commit, however long the attempt takes.
@@ -107,6 +115,8 @@ impl TurnSnapshot {
             is_trial: false,
             reserve_ms: 0,
             state_version: OnceLock::new(),
+            time_lookups: AtomicUsize::new(0),
+            lacks_times: OnceLock::new(),
             admission: None,
         }))
     }
@@ -252,9 +262,14 @@ impl TurnSnapshot {
         let Some(head) = &self.head else {
             return Ok(None);
         };
-        Ok(self
-            .reader
-            .field_time(self.location.class, &self.object, head, key)?)
+        let class = self.location.class;
+        let search = || self.reader.lacks_field_times(class, &self.object, head);
+        if self.time_lookups.fetch_add(1, Ordering::Relaxed) >= TIME_LOOKUPS_BEFORE_SEARCH
+            && *self.lacks_times.get_or_init(search)
+        {
+            return Ok(None);
+        }
+        Ok(self.reader.field_time(class, &self.object, head, key)?)
     }
 
     /// The same for all fields that have a time, and whose keys begin with `prefix`.

@@ -17,9 +17,13 @@ use super::field_range::FieldRange;
 use super::reader::Reader;
 use crate::error::OdgmError;
 use crate::records::{DUE_PREFIX, Head, TIME_PREFIX};
+use crate::storage::read_meter::read_within;
 
 /// The hexadecimal digits of the time in a [`DueField::position`].
 const TIME_DIGITS: usize = 16;
+/// What [`Reader::lacks_field_times`] may read. Any number of deleted times can precede the first
+/// record.
+const PROBE_BYTES_MAX: u64 = 4 * 1024;
 
 /// An entry in an object's list of expiring fields, which is ordered by time and then by key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,6 +139,12 @@ impl Reader {
             ..FieldRange::first(1, 0)
         };
         Ok(!self.records(class, object, head, first)?.0.is_empty())
+    }
+
+    /// Whether a short search proves that no field of the object has a time.
+    pub fn lacks_field_times(&self, class: ClassId, object: &ObjectId, head: &Head) -> bool {
+        let probe = || self.has_field_times(class, object, head);
+        matches!(read_within(PROBE_BYTES_MAX, probe), Some(Ok(false)))
     }
 
     /// The keys that begin with `prefix` and have a time, with that time.

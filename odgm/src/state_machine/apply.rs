@@ -107,7 +107,9 @@ pub(super) fn apply_to<'a>(
         old_values_bytes,
         |field_generation, key| {
             let bytes = |value: Option<&[u8]>| value.map(<[u8]>::len);
-            state.read_field(commit.class, &commit.object, field_generation, key, bytes)
+            let read =
+                || state.read_field(commit.class, &commit.object, field_generation, key, bytes);
+            sizes.old_size(key, read)
         },
     )?;
     *old_values_bytes = left_for_size.min(*old_values_bytes);

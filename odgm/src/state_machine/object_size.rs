@@ -14,6 +14,8 @@ use crate::records::{Change, CollectionSize, Commit, Head, is_entry_of};
 
 /// Approximate size of the record of a head or a field, without object id, field key and value.
 const RECORD_OVERHEAD_BYTES: usize = 48;
+/// A commit with fewer writes looks up an old size again, which saves an allocation.
+const REMEMBERED_WRITES_MIN: usize = 16;
 
 /// The sizes after a commit.
 #[derive(Default)]
@@ -24,6 +26,21 @@ pub(crate) struct Sizes<'a> {
     pub(super) collections: CollectionSizes<'a>,
     /// The number of entries that the cleared collections had.
     pub(super) cleared_entries: u64,
+    /// The sizes of old values that were read, by their keys in descending order.
+    old: Vec<(&'a str, Option<usize>)>,
+}
+
+impl Sizes<'_> {
+    /// The size of a field before the commit; `None` if it did not exist. `read` looks the size up,
+    /// unless [`sizes_after`] has done that.
+    pub(super) fn old_size(
+        &self,
+        key: &str,
+        read: impl FnOnce() -> Result<Option<usize>, OdgmError>,
+    ) -> Result<Option<usize>, OdgmError> {
+        let found = self.old.binary_search_by(|(known, _)| key.cmp(known));
+        found.map_or_else(|_| read(), |position| Ok(self.old[position].1))
+    }
 }
 
 /// Returns the sizes after a commit. `state` and `before` are from before the commit.
@@ -68,6 +85,7 @@ pub(crate) fn sizes_after<'a>(
     let writes = commit.writes.iter().rev();
     let writes = writes.filter(|write| has_distinct_keys || seen.insert(write.key.as_str()));
 
+    let remembers = has_distinct_keys && commit.writes.len() >= REMEMBERED_WRITES_MIN;
     let mut old_bytes = 0;
     for (earlier, write) in writes.enumerate() {
         let key = write.key.as_str();
@@ -84,7 +102,11 @@ pub(crate) fn sizes_after<'a>(
         } else if is_estimated {
             usize::checked_div(old_bytes, earlier).or(new)
         } else {
-            state.read_field(*class, object, head.field_generation, key, length)?
+            let old = state.read_field(*class, object, head.field_generation, key, length)?;
+            if remembers {
+                sizes.old.push((key, old));
+            }
+            old
         };
         *bytes_left = bytes_left.saturating_sub(old.unwrap_or(0));
         old_bytes += old.unwrap_or(0);
@@ -143,6 +165,21 @@ mod tests {
         }
         model.apply(&[commit("a", model.tag("a"), Change::Delete, &[])], 9);
         assert!(model.usage.is_empty());
+    }
+
+    #[test]
+    fn old_sizes_of_a_long_commit_are_read_once() {
+        let mut model = Model::default();
+        let keys: Vec<_> = ('a'..='z').map(String::from).collect();
+        let writes: Vec<_> = keys.iter().map(|key| (key.as_str(), Some("1"))).collect();
+        let first = [("c", Some("123"))];
+        model.apply(&[commit("a", model.tag("a"), Change::Merge, &first)], 1);
+
+        let long = commit("a", model.tag("a"), Change::Merge, &writes);
+        let head = model.head(ClassId(1), "a").unwrap();
+        let sizes = sizes_after(&model, &long, head, &mut 1_000).unwrap();
+        let old = ["a", "c", "z", "unwritten"].map(|key| sizes.old_size(key, || Ok(Some(99))));
+        assert_eq!(old.map(Result::unwrap), [None, Some(3), None, Some(99)]);
     }
 
     #[test]

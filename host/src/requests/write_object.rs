@@ -7,6 +7,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::future::pin_in_place;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
     AwaitedWorkflow, FailedWrites, WriteMode, WriteObject, WriteObjects, Written,
@@ -34,7 +35,7 @@ pub(crate) async fn write_object(
     deadline: Instant,
 ) -> Result<Written, Problem> {
     turns.classes.runtime.fair_queue().note_client();
-    let run = Box::pin(async {
+    let run = pin_in_place(|| async {
         let object = ObjectId::parse(&write.object)?;
         check_fields(&write.fields)?;
         let class = known_class(turns, &write.class, write.revision, deadline).await?;

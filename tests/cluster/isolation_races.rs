@@ -101,18 +101,19 @@ fn failover_between_two_reads_shows_no_part_of_a_transfer() {
     });
 }
 
-/// Transactions and a reader have read all partitions in one group. Then the group is split, and
-/// the objects on both sides change.
+/// Transactions and a reader have read the partitions of another group. Then that group is split,
+/// and the objects on both sides change. A split of their own group would wait for these calls.
 #[test]
 #[ignore = "slow"]
 fn split_between_the_read_and_the_validation_causes_a_retry() {
     run(async {
-        let cluster = Plan::of(HOSTS).start().await;
+        let cluster = Plan::of(HOSTS).groups("2").start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let gate = Gate::new().await;
         let class = deploy(&cluster, &gate, &index(&["email"])).await;
-        let objects = spread::<24>(&class).await;
-        let (users, rivals) = objects.split_at(12);
+        let [objects @ .., _, reader] = spread::<26>(&class).await;
+        let pairs = objects.as_chunks().0.iter();
+        let (rivals, users): (Vec<_>, Vec<_>) = pairs.map(|[rival, user]| (rival, user)).unzip();
         let mut calls = Vec::new();
         for (number, user) in users.iter().enumerate() {
             let taken = count(&class, &equal("email", number));
@@ -120,12 +121,12 @@ fn split_between_the_read_and_the_validation_causes_a_retry() {
             calls.push(transact(user, &register));
         }
         let all = count(&class, &json!({ "where": [["email", ">=", 0]] }));
-        calls.push(read(&rivals[0], &[all.clone(), gate.wait(), all]));
+        calls.push(read(&reader, &[all.clone(), gate.wait(), all]));
 
         let mut replies = gate
             .hold_all(calls, async {
                 begin_split(&cluster, "default/0").await;
-                wait_for_logs(&cluster, 2).await;
+                wait_for_logs(&cluster, 3).await;
                 for (number, rival) in rivals.iter().enumerate() {
                     put(rival, "email", number).await.expect(201);
                 }

@@ -73,6 +73,8 @@ struct Version {
     class_revision: u64,
     /// A canary has the revision of its class, but another version.
     class_version: u64,
+    /// The repair of a corrupt replica changes fields, but not the tags of their objects.
+    generation: u64,
     object: Tag,
 }
 
@@ -346,13 +348,15 @@ impl Version {
         Self {
             class_revision: class.revision.revision,
             class_version: class.revision.version,
+            generation: snapshot.replica_generation(),
             object,
         }
     }
 
     /// Whether this is a later version of the same incarnation of the object.
     fn follows(self, other: Self) -> bool {
-        self.object.incarnation == other.object.incarnation
+        self.generation == other.generation
+            && self.object.incarnation == other.object.incarnation
             && self.object.version > other.object.version
     }
 }

@@ -2,6 +2,7 @@
 //! an initial value or a new state version.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use oprc_mesh::listings::Contention;
 use oprc_odgm::{Handover, Read, Reader};
@@ -88,6 +89,7 @@ async fn run_once(
     };
     let lookup = match turns.memo.look_up(class, call, &snapshot).await? {
         Lookup::Hit(output) if call.authorization(&class.class.settings).is_none() => {
+            (snapshot.location.partition).count_call(Duration::ZERO, None);
             return Ok(respond(output));
         }
         lookup => lookup,

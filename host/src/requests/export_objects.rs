@@ -94,8 +94,9 @@ async fn read_page(
             page.more = true;
             break;
         }
-        // An object without a line may have been read up to this size.
-        let read_bytes = OBJECT_BYTES_MAX.min(found.head().bytes as usize);
+        // An object without a line may have been read, unless it is too large for a line.
+        let read_bytes = Some(found.head().bytes as usize).filter(|it| *it <= OBJECT_BYTES_MAX);
+        let read_bytes = read_bytes.unwrap_or(0);
         let object = writer.export(found)?;
         bytes += object.id.len() + object.line.as_ref().map_or(read_bytes, Bytes::len);
         page.items.push(object);

@@ -165,6 +165,11 @@ impl TurnSnapshot {
         self.tag().unwrap_or_default()
     }
 
+    /// See [`Reader::generation`].
+    pub(crate) fn replica_generation(&self) -> u64 {
+        self.reader.generation()
+    }
+
     /// Whether the commits that the attempt builds on were proposed in an earlier term. They may be
     /// void in this one.
     pub(crate) fn is_of_earlier_term(&self) -> bool {

@@ -442,6 +442,11 @@ impl Reader {
         Ok((page, false))
     }
 
+    /// The generation of the replica. It changes when a snapshot replaces the replica's state.
+    pub fn generation(&self) -> u64 {
+        self.space().generation
+    }
+
     pub(crate) fn space(&self) -> KeySpace {
         match &self.source {
             Source::Newest(state) => state.space(),

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::catalog::{STATE_VERSION_FIELD, stored_state_version};
-use crate::json::write_string;
+use crate::json::{write_name, write_string};
 use crate::portable_json::{is_portable, write_exact};
 
 /// One version of an object. Times are milliseconds since the Unix epoch.
@@ -90,15 +90,6 @@ fn write_collections(out: &mut Vec<u8>, mut entries: Vec<(&str, &str, &[u8])>) {
         out.push(b'}');
     }
     out.push(b'}');
-}
-
-/// Begins the next member of the JSON object that is open at the end of `out`.
-fn write_name(out: &mut Vec<u8>, name: &str) {
-    if out.last() != Some(&b'{') {
-        out.push(b',');
-    }
-    write_string(out, name);
-    out.push(b':');
 }
 
 fn write_number(out: &mut Vec<u8>, number: u64) {

@@ -56,6 +56,15 @@ pub fn write_fields<'a>(out: &mut Vec<u8>, fields: impl IntoIterator<Item = (&'a
     out.push(b'}');
 }
 
+/// Begins the next member of the JSON object that is open at the end of `out`.
+pub fn write_name(out: &mut Vec<u8>, name: &str) {
+    if out.last() != Some(&b'{') {
+        out.push(b',');
+    }
+    write_string(out, name);
+    out.push(b':');
+}
+
 /// Writes a JSON string with its quotes.
 pub fn write_string(out: &mut Vec<u8>, text: &str) {
     let before = out.len();

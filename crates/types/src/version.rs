@@ -126,6 +126,7 @@ pub enum Feature {
     /// The catalog records whether the last change of a class was a rollback.
     LastRollback,
     /// Copies of objects: a write can skip the triggers, and a listing of fields counts the timers.
+    /// Hosts also write many objects for one request, and read the pages of an export.
     ObjectCopies,
     /// State migrations and rollbacks need consent to lose stored values, and restores accept what
     /// a method can store.

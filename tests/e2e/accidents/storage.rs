@@ -67,8 +67,8 @@ fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged(
         let object = class.object("1");
         object.invoke("spread", json!([])).await.expect(204);
         wait_for_limit(server, class, "has a backlog").await;
-        // The backlog can fall for a moment: a message also counts in its outbox until that is
-        // trimmed.
+        // The backlog can fall for a moment: a message to another group also counts in its outbox
+        // until that is trimmed.
         eventually("a call that sends is refused", || async {
             (object.invoke("spread", json!([])).await.status == 429).then_some(())
         })

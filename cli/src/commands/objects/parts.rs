@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::json::{write_string, write_text, write_value};
+use oprc_types::json::{write_name, write_text, write_value};
 use reqwest::Method;
 
 use crate::arguments::address::class_path;
@@ -152,15 +152,6 @@ pub(crate) fn write_document<'a>(
         out.extend_from_slice(at_ms.to_string().as_bytes());
     }
     out.push(b'}');
-}
-
-/// Begins a member of the JSON object that is open at the end of `out`.
-pub(crate) fn write_name(out: &mut Vec<u8>, name: &str) {
-    if out.last() != Some(&b'{') {
-        out.push(b',');
-    }
-    write_string(out, name);
-    out.push(b':');
 }
 
 /// Whether the writes of other objects would fail alike.

@@ -2,6 +2,7 @@
 //! does not settle, and has the retries.
 
 use oprc_gateway::documents::BulkWriteResult;
+use oprc_types::json::write_name;
 use reqwest::Method;
 
 use super::input::Entry;
@@ -10,7 +11,6 @@ use super::reader::send_retried;
 use super::writer::{Outcome, Writer, reason_of};
 use crate::arguments::address::class_path;
 use crate::client::own_key::own_key;
-use crate::commands::objects::parts::write_name;
 use crate::failure::{Failure, Result};
 use crate::problem::Problem;
 

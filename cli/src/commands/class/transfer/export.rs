@@ -19,12 +19,11 @@ use oprc_gateway::documents::{ExportListing, ExportRequest};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{KIB, MIB};
 use serde::Serialize;
-use serde_json::value::RawValue;
 
 use super::format::FileFormat;
 use super::left_out::LeftOut;
 use super::line::{Line, ObjectLines};
-use super::selection::{name_suffix, read_match};
+use super::selection::{id_to_read, name_suffix, read_match, still_matching};
 use super::table::{DeclaredState, OBJECT_BYTES_MAX, write_table};
 use crate::arguments::address::class_path;
 use crate::client::{ClassProgress, Client, STEP_RETRY_TIME, is_passing, parse_json, retried};
@@ -255,19 +254,18 @@ impl Export<'_> {
         let response = retried(STEP_RETRY_TIME, is_passing, || post.send()).await?;
         let page: ExportListing<'_> = parse_json(&response.body)?;
 
-        let is_id = |item: &RawValue| item.get().starts_with('"');
-        let ids = page.items.iter().filter(|item| is_id(item));
-        let ids = ids.map(|id| parse_json(id.get().as_bytes()));
-        let ids: Vec<String> = ids.collect::<Result<_>>()?;
-        let versions = request.versions.as_ref();
-        let reads = ids.iter().map(|id| {
-            let matching = versions.and_then(|all| all.get(id).copied());
-            read_match(&self.selection, id, matching)
-        });
+        let confirmed = match &request.versions {
+            Some(versions) => Some(still_matching(&self.selection, versions).await?),
+            None => None,
+        };
+        let unread = page.items.iter();
+        let unread = unread.map(|item| id_to_read(item, confirmed.as_ref()));
+        let unread: Vec<Option<String>> = unread.collect::<Result<_>>()?;
+        let reads = (unread.iter().flatten()).map(|id| read_match(&self.selection, id));
         let mut reads = stream::iter(reads).buffered(CONCURRENT_OBJECTS);
 
-        for item in &page.items {
-            if !is_id(item) {
+        for (item, id) in page.items.iter().zip(&unread) {
+            if id.is_none() {
                 out.write_all(item.get().as_bytes())?;
                 out.write_all(b"\n")?;
             } else if let Some(object) = reads.next().await.transpose()?.flatten() {

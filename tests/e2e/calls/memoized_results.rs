@@ -43,10 +43,18 @@ fn results_equal_fresh_runs() {
             outcome.unwrap_or_else(|difference| panic!("{difference}"));
         }
 
+        let token = create_key(&history.class.http, "scraper", "metrics").await;
         let mut hits = 0;
         for host in history.cluster.hosts() {
-            let metrics = Metrics::of(&history.cluster.health(host)).await;
-            hits += metrics.sum("oprc_host_memo_hits_total", &[]);
+            let health = history.cluster.health(host).with_key(&token);
+            // A follower can learn of the key a moment later.
+            eventually("the host knows the key", || async {
+                (health.get("/metrics").send().await.status == 200).then_some(())
+            })
+            .await;
+            hits += Metrics::of(&health)
+                .await
+                .sum("oprc_host_memo_hits_total", &[]);
         }
         println!("{hits} hits since the last start of each host");
         assert!(hits > 0, "no result was memoized");
@@ -102,14 +110,7 @@ impl History {
         let root = &class.http;
         let mut callers = vec![root.clone()];
         for name in KEYS {
-            let key = json!({ "name": name, "scopes": ["call"] });
-            let made = root
-                .post("/api/v1/keys")
-                .json(&key)
-                .send()
-                .await
-                .expect(201);
-            callers.push(root.with_key(made.json()["token"].as_str().unwrap()));
+            callers.push(root.with_key(&create_key(root, name, "call").await));
         }
         Self {
             cluster,
@@ -232,6 +233,18 @@ impl History {
         });
         join_all(comparisons).await.into_iter().collect()
     }
+}
+
+/// Returns the token of a new API key.
+async fn create_key(root: &Http, name: &str, scope: &str) -> String {
+    let key = json!({ "name": name, "scopes": [scope] });
+    let made = root
+        .post("/api/v1/keys")
+        .json(&key)
+        .send()
+        .await
+        .expect(201);
+    made.json()["token"].as_str().unwrap().to_owned()
 }
 
 /// The result of a call, or the code of its refusal by `authorize`.

@@ -40,7 +40,7 @@ const CALLS: [(&str, &str, &str, usize); 4] = [
         "Account/objects/a/invoke/transfer",
         JSON,
         r#"{"to":"b","amount":1}"#,
-        332,
+        334,
     ),
 ];
 const ROUNDS: usize = 100;

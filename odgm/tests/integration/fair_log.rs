@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{FutureExt as _, poll};
-use oprc_odgm::{Change, Commit, NewRevision, Odgm, OutgoingMessage, Partition, ReadyKey};
+use oprc_odgm::{
+    Change, Commit, NewRevision, Odgm, OdgmConfig, OutgoingMessage, Partition, ReadyKey,
+};
 use oprc_types::catalog::{Class, ClassSettings, Index};
 use oprc_types::wire::{Consistency, QueryObjects, Tag};
 use tempfile::TempDir;
@@ -16,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::hosts::TIMEOUT;
 use crate::common::messages::{outgoing, run_until, sending};
-use crate::common::{DeployOne as _, commit, committed, id, open, operation, revision, write};
+use crate::common::{DeployOne as _, commit, committed, id, operation, revision, write};
 
 /// A host with two classes.
 struct Host {
@@ -29,8 +31,16 @@ struct Host {
 
 impl Host {
     async fn start() -> Self {
+        Self::with_groups(1).await
+    }
+
+    async fn with_groups(groups: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let odgm = open(dir.path()).await;
+        let config = OdgmConfig {
+            groups,
+            ..OdgmConfig::new(dir.path())
+        };
+        let odgm = Odgm::open(config).await.unwrap();
         Self {
             busy: deploy(&odgm, "Busy", Vec::new()).await,
             light: deploy(&odgm, "Light", Vec::new()).await,
@@ -152,8 +162,10 @@ async fn messages_and_timers_arrive_in_order_in_smaller_entries_beside_a_light_c
     for is_timer in [false, true] {
         let mut entries = Vec::new();
         for has_neighbour in [false, true] {
-            let host = Host::start().await;
-            let receiver = host.odgm.partitions().remove(1);
+            // Within one group, the entry that sends the messages would also deliver them.
+            let host = Host::with_groups(2).await;
+            let receiver = host.partition.clone();
+            let sender = host.odgm.partitions().pop().unwrap();
             if has_neighbour {
                 host.write_lightly().await;
             }
@@ -168,11 +180,12 @@ async fn messages_and_timers_arrive_in_order_in_smaller_entries_beside_a_light_c
             let sends = sending(sends.chain([message("last", "")]).collect());
 
             let before = host.entries();
-            committed(
-                &host.partition,
-                host.create(&host.busy, 0, 1).with_messages(sends),
-            )
-            .await;
+            let send = Commit {
+                class: host.busy.id,
+                revision: host.busy.revision,
+                ..commit(&sender, "s", Tag::default(), Change::Merge, Vec::new())
+            };
+            committed(&sender, send.with_messages(sends)).await;
             let queues = || receiver.ready_entries(ReadyKey::default(), 2).unwrap();
             wait_until(async || queues().len() == 2).await;
             entries.push(host.entries() - before);

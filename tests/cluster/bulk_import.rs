@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use oprc_tests::{Class, Cluster, Party, Plan, eventually, guests, run};
 use oprc_types::version::NEWEST_VARIABLE;
 
-/// Imports `count` new objects with `--overwrite`, so that a repeated write would show as a version.
+/// Imports `count` new objects with `--overwrite`, so that a repeated write would show as a
+/// version.
 async fn import(cluster: &Cluster, class: &Class, count: usize) {
     let mut text = String::new();
     for n in 0..count {

@@ -1,5 +1,5 @@
-//! What a gateway admits. Every limit is a [pool](oprc_pool) or a rate; beyond it, the request fails
-//! with `overloaded` (429). Users and visitors get only a quota of each limit.
+//! What a gateway admits. Every limit is a [pool](oprc_pool) or a rate; beyond it, the request
+//! fails with `overloaded` (429). Users and visitors get only a quota of each limit.
 //!
 //! The limits of the caller apply before the body is read, and those of the gateway after it, so
 //! that a slow client occupies only its own. Those of a class apply when a request is forwarded to

@@ -71,8 +71,8 @@ struct Key([u8; 32]);
 struct Version {
     /// Each change of the class's code, settings, configuration or secrets makes a new revision.
     class_revision: u64,
-    /// A canary has the revision of its class, but another version.
-    class_version: u64,
+    /// The version of the class. A canary has the revision of its class, but another version.
+    code: u64,
     /// The repair of a corrupt replica changes fields, but not the tags of their objects.
     generation: u64,
     object: Tag,
@@ -347,7 +347,7 @@ impl Version {
         }
         Self {
             class_revision: class.revision.revision,
-            class_version: class.revision.version,
+            code: class.revision.version,
             generation: snapshot.replica_generation(),
             object,
         }

@@ -242,8 +242,8 @@ async fn call_with_a_key_takes_effect_once_and_errors_are_results(server: Server
     assert_eq!(class.object("ann").fields().await["balance"], 15);
 }
 
-/// The gateway answers plain calls itself. A weight in `Accept` changes nothing in the protocol, but
-/// sends the same message through the library.
+/// The gateway answers plain calls itself. A weight in `Accept` changes nothing in the protocol,
+/// but sends the same message through the library.
 async fn plain_calls_get_the_same_responses_as_others(server: Server) {
     let manifest = format!("{ACCOUNT}\nmcp.object = 'argument'");
     let class = Class::deploy(&server, "Account", guests::account(), &manifest).await;

@@ -112,8 +112,8 @@ impl WriteObject {
     pub const NEVER: u64 = u64::MAX;
 }
 
-/// Writes to different objects, each of which is a turn of its own. The host fails the whole request
-/// unless it leads the partition of the first object. `Feature::ObjectCopies`.
+/// Writes to different objects, each of which is a turn of its own. The host fails the whole
+/// request unless it leads the partition of the first object. `Feature::ObjectCopies`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WriteObjects {
     /// The writes.

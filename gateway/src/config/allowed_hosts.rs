@@ -40,7 +40,9 @@ impl AllowedHosts {
 
     /// Whether clients may address the gateway by this host. `host` has no port.
     pub(crate) fn contains(&self, host: &str) -> bool {
-        has_fixed_address(host)
+        // In a URL, such a character would end the host, and leave a name that anyone can own.
+        let has_delimiter = host.contains(['/', '\\', '?', '#']);
+        (!has_delimiter && has_fixed_address(host))
             || self
                 .0
                 .iter()
@@ -83,6 +85,7 @@ mod tests {
             ("OPRC.Example", false, true),
             ("my_gateway", false, true),
             ("a.oprc.example", false, false),
+            ("evil.example/.localhost", false, false),
             ("", false, false),
         ] {
             assert_eq!(

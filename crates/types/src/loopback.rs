@@ -17,7 +17,14 @@ pub fn is_loopback(host: &str) -> bool {
 pub fn has_fixed_address(host: &str) -> bool {
     let name = host.strip_suffix('.').unwrap_or(host);
     let top_level = name.rsplit('.').next().unwrap_or_default();
-    top_level.eq_ignore_ascii_case("localhost") || address(host).is_some()
+    // In a URL, a character such as `/` would end the host, and leave a name that anyone can own.
+    let is_name = name.bytes().all(is_name_byte);
+    (is_name && top_level.eq_ignore_ascii_case("localhost")) || address(host).is_some()
+}
+
+/// Whether a byte may occur in a host name.
+pub const fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_')
 }
 
 fn address(host: &str) -> Option<IpAddr> {
@@ -66,6 +73,8 @@ mod tests {
             ".",
             "localhost.example",
             "notlocalhost",
+            "evil.example/.localhost",
+            "evil.example#.localhost",
             "127.0.0.1.example",
             "2130706433",
             "[::1",

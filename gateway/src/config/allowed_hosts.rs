@@ -1,6 +1,6 @@
 //! Host names by which clients may address a gateway that requires no credentials.
 
-use oprc_types::loopback::has_fixed_address;
+use oprc_types::loopback::{has_fixed_address, is_name_byte};
 
 /// Maximum of configured names.
 const HOSTS_MAX: usize = 64;
@@ -40,9 +40,7 @@ impl AllowedHosts {
 
     /// Whether clients may address the gateway by this host. `host` has no port.
     pub(crate) fn contains(&self, host: &str) -> bool {
-        // In a URL, such a character would end the host, and leave a name that anyone can own.
-        let has_delimiter = host.contains(['/', '\\', '?', '#']);
-        (!has_delimiter && has_fixed_address(host))
+        has_fixed_address(host)
             || self
                 .0
                 .iter()
@@ -51,8 +49,6 @@ impl AllowedHosts {
 }
 
 fn parse_name(text: &str) -> Result<String, HostNameError> {
-    let is_name_byte =
-        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
     if (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_name_byte) {
         return Ok(text.to_owned());
     }

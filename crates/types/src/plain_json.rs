@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 /// Deserializes like [`Value`], but no key has a special meaning.
@@ -15,13 +15,79 @@ pub struct PlainJson(pub Value);
 
 impl<'de> Deserialize<'de> for PlainJson {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ValueVisitor).map(Self)
+        build_value(deserializer, &mut Unchanged).map(Self)
     }
 }
 
-struct ValueVisitor;
+/// Checks and adjusts the parts of a value while [`build_value`] reads them. By default, each
+/// part stays as the parser has read it.
+pub trait ValueRules {
+    /// The most levels of arrays and objects. The parser has a limit of its own.
+    const LEVELS_MAX: usize = usize::MAX;
 
-impl<'de> Visitor<'de> for ValueVisitor {
+    /// Called after each integer that fits into 64 bits.
+    fn integer(&mut self) {}
+
+    /// Returns the value of any other number.
+    ///
+    /// # Errors
+    /// The reason why the number is rejected.
+    fn double(&mut self, rounded: f64) -> Result<Value, String> {
+        Ok(rounded.into())
+    }
+
+    /// Returns the value of an object.
+    ///
+    /// # Errors
+    /// The reason why the object is rejected.
+    fn object(&mut self, members: Map<String, Value>) -> Result<Value, String> {
+        Ok(members.into())
+    }
+}
+
+struct Unchanged;
+
+impl ValueRules for Unchanged {}
+
+/// Reads one value in a single pass. No key has a special meaning.
+///
+/// # Errors
+/// The errors of the parser and of the `rules`.
+pub fn build_value<'de, D: Deserializer<'de>>(
+    parser: D,
+    rules: &mut impl ValueRules,
+) -> Result<Value, D::Error> {
+    ValueBuilder { rules, level: 0 }.deserialize(parser)
+}
+
+/// Builds the value at one level.
+struct ValueBuilder<'r, R> {
+    rules: &'r mut R,
+    level: usize,
+}
+
+impl<R> ValueBuilder<'_, R> {
+    const fn inner(&mut self) -> ValueBuilder<'_, R> {
+        ValueBuilder {
+            rules: self.rules,
+            level: self.level + 1,
+        }
+    }
+}
+
+impl<'de, R: ValueRules> DeserializeSeed<'de> for ValueBuilder<'_, R> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Value, D::Error> {
+        if self.level > R::LEVELS_MAX {
+            let detail = format!("the JSON has more than {} levels", R::LEVELS_MAX);
+            return Err(Error::custom(detail));
+        }
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de, R: ValueRules> Visitor<'de> for ValueBuilder<'_, R> {
     type Value = Value;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -37,35 +103,37 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        self.rules.integer();
         Ok(value.into())
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        self.rules.integer();
         Ok(value.into())
     }
 
-    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(value.into())
+    fn visit_f64<E: Error>(self, value: f64) -> Result<Value, E> {
+        self.rules.double(value).map_err(E::custom)
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Value, E> {
         Ok(value.into())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Value, A::Error> {
         let mut array = Vec::new();
-        while let Some(PlainJson(item)) = items.next_element()? {
+        while let Some(item) = items.next_element_seed(self.inner())? {
             array.push(item);
         }
         Ok(Value::Array(array))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Value, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
-        while let Some((key, PlainJson(value))) = members.next_entry()? {
-            object.insert(key, value);
+        while let Some(key) = members.next_key()? {
+            object.insert(key, members.next_value_seed(self.inner())?);
         }
-        Ok(Value::Object(object))
+        self.rules.object(object).map_err(Error::custom)
     }
 }
 

@@ -2,10 +2,9 @@
 //! the parser of `serde_json` can get the last digit of a double wrong, and rounds integers beyond
 //! 64 bits.
 
-use std::fmt;
-
 use oprc_types::error::excerpt;
-use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use oprc_types::plain_json::{ValueRules, build_value};
+use serde::de;
 use serde_json::{Deserializer, Map, Number, Value};
 
 /// Levels of arrays and objects. Each level takes a frame of the stack.
@@ -27,7 +26,7 @@ pub(super) fn parse(json: &[u8]) -> serde_json::Result<Value> {
         rest: text,
         integers: 0,
     };
-    let value = ExactValue { numbers, level: 0 }.deserialize(&mut parser)?;
+    let value = build_value(&mut parser, numbers)?;
     parser.end().map(|()| value)
 }
 
@@ -64,90 +63,26 @@ impl<'j> NumberTexts<'j> {
     }
 }
 
-/// Builds the value at one level, in a single pass over its text.
-struct ExactValue<'n, 'j> {
-    numbers: &'n mut NumberTexts<'j>,
-    level: usize,
-}
+impl ValueRules for NumberTexts<'_> {
+    const LEVELS_MAX: usize = LEVELS_MAX;
 
-impl<'j> ExactValue<'_, 'j> {
-    fn inner(&mut self) -> ExactValue<'_, 'j> {
-        ExactValue {
-            numbers: self.numbers,
-            level: self.level + 1,
-        }
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for ExactValue<'_, '_> {
-    type Value = Value;
-
-    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Value, D::Error> {
-        if self.level > LEVELS_MAX {
-            let detail = format!("the JSON has more than {LEVELS_MAX} levels");
-            return Err(de::Error::custom(detail));
-        }
-        parser.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for ExactValue<'_, '_> {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
+    fn integer(&mut self) {
+        self.integers += 1;
     }
 
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
+    fn double(&mut self, _rounded: f64) -> Result<Value, String> {
+        let text = self.current();
+        let exact = double(text).map(Value::Number);
+        exact.ok_or_else(|| format!("the number {} does not fit into 64 bits", excerpt(text)))
     }
 
-    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        self.numbers.integers += 1;
-        Ok(value.into())
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        self.numbers.integers += 1;
-        Ok(value.into())
-    }
-
-    fn visit_f64<E: de::Error>(self, _rounded: f64) -> Result<Value, E> {
-        let text = self.numbers.current();
-        double(text).map(Value::Number).ok_or_else(|| {
-            let text = excerpt(text);
-            E::custom(format!("the number {text} does not fit into 64 bits"))
-        })
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut parser: A) -> Result<Value, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = parser.next_element_seed(self.inner())? {
-            items.push(item);
-        }
-        Ok(Value::Array(items))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut parser: A) -> Result<Value, A::Error> {
-        let mut members = Map::new();
-        while let Some(name) = parser.next_key::<String>()? {
-            if name == RESERVED_NAME {
-                let detail = format!("the name {RESERVED_NAME} is reserved");
-                return Err(de::Error::custom(detail));
-            }
-            members.insert(name, parser.next_value_seed(self.inner())?);
+    fn object(&mut self, mut members: Map<String, Value>) -> Result<Value, String> {
+        if members.contains_key(RESERVED_NAME) {
+            return Err(format!("the name {RESERVED_NAME} is reserved"));
         }
         // The feature `preserve_order` of `serde_json` would keep the order of the text.
         members.sort_keys();
-        Ok(Value::Object(members))
+        Ok(members.into())
     }
 }
 

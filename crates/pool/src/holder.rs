@@ -22,6 +22,8 @@ pub enum Holder {
 pub struct Fraction(pub u64, pub u64);
 
 impl Fraction {
+    /// No quota: the holder may take all that is free.
+    pub const ALL: Self = Self(1, 1);
     /// The quota of a class, unless its pool has another.
     pub const CLASS: Self = Self(1, 2);
     /// The quota of one user, or of one visitor.

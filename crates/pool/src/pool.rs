@@ -1,4 +1,4 @@
-//! A number of units, with the ledger of who has them.
+//! A pool of a limited resource, such as memory, which counts the units that each holder uses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -197,7 +197,7 @@ impl Pool {
 
     fn quota_of(&self, holder: &Holder) -> Fraction {
         match holder {
-            Holder::Trusted => Fraction(1, 1),
+            Holder::Trusted => Fraction::ALL,
             Holder::Class(_) => self.0.class_quota,
             Holder::User(_) | Holder::Visitor(_) => Fraction::USER,
         }

@@ -52,7 +52,7 @@ impl Resource {
                 holder: Holder::User(_),
                 held,
                 ..
-            }) if held == reservation.units() => reservation.grow_within(Fraction(1, 1), units),
+            }) if held == reservation.units() => reservation.grow_within(Fraction::ALL, units),
             grown => grown,
         };
         grown.map_err(|reached| self.reject(&reached))

@@ -141,8 +141,8 @@ impl<'c> ClassProgress<'c> {
         }
     }
 
-    /// Shows that the pass has `examined` so many objects. The first call counts all objects,
-    /// unless the pass `is_over`.
+    /// Shows the progress of a pass. `examined` is the number of objects that it has read. The
+    /// first call counts all objects, unless the pass `is_over`.
     pub(crate) async fn show(&mut self, examined: u64, is_over: bool) -> Result<()> {
         while let Some(counting) = self.counting.as_mut().filter(|it| !it.is_over)
             && !is_over

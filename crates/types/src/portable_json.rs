@@ -28,7 +28,7 @@ pub(crate) fn is_portable(text: &str) -> bool {
         && serde_json::from_str::<StrictJson>(text).is_ok()
 }
 
-/// Any JSON value, of which nothing is stored. In contrast to [`serde::de::IgnoredAny`], it makes
+/// Parses any JSON value and discards it. In contrast to [`serde::de::IgnoredAny`], it makes
 /// the parser decode each string and number, and limit the depth.
 struct StrictJson;
 

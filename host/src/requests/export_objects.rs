@@ -26,9 +26,10 @@ use crate::components::class_registry::find_class;
 use crate::executor::TurnExecutor;
 use crate::grid::read_consistency::confirm_read;
 
-/// A larger object gets no line. A request of its own costs little beside so many bytes.
+/// A page has only the id of a larger object. The client reads such an object with a separate
+/// request, whose overhead is small at this size.
 const OBJECT_BYTES_MAX: usize = 64 * KIB;
-/// A step in the fair queue ends after so many objects, or after [`STEP_BYTES`].
+/// A step in the fair queue ends after this number of objects, or after [`STEP_BYTES`].
 const STEP_OBJECTS: usize = 200;
 const STEP_BYTES: usize = 128 * KIB;
 

@@ -1,4 +1,4 @@
-//! One request writes many objects, each of which succeeds or fails alone.
+//! One request writes many objects. Each write succeeds or fails independently.
 
 use oprc_tests::{Call, Class, Server, both, embedded, guests};
 use oprc_types::error::Code;

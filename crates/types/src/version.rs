@@ -126,7 +126,6 @@ pub enum Feature {
     /// The catalog records whether the last change of a class was a rollback.
     LastRollback,
     /// Copies of objects: a write can skip the triggers, and a listing of fields counts the timers.
-    /// Hosts also write many objects for one request, and read the pages of an export.
     ObjectCopies,
     /// State migrations and rollbacks need consent to lose stored values, and restores accept what
     /// a method can store.
@@ -162,6 +161,8 @@ pub enum Feature {
     StorageStatus,
     /// A message reaches another partition of the same Raft group with the entry that sends it.
     DirectMessages,
+    /// A host writes many objects for one request, and reads the pages of an export.
+    BulkTransfers,
 }
 
 impl Feature {
@@ -195,6 +196,7 @@ impl Feature {
             | Self::AcceptedChanges
             | Self::StorageStatus
             | Self::DirectMessages
+            | Self::BulkTransfers
             | Self::ErasureTimes => ClusterVersion(33),
         }
     }

@@ -104,7 +104,13 @@ pub(crate) async fn replace_objects(
             .state
             .limits
             .calls_max(deployed.settings.limits.rates());
-        (calls_max as usize / ROUNDS_PER_CLASS).clamp(1, ROUND_OBJECTS_MAX)
+        let mut writes_max = calls_max as usize / ROUNDS_PER_CLASS;
+        // Each write takes a slot of the caller, and a write without a slot counts as rejected.
+        let caller_slots = context.caller.rate_limits().concurrency as usize;
+        if caller_slots > 0 {
+            writes_max = writes_max.min(caller_slots);
+        }
+        writes_max.clamp(1, ROUND_OBJECTS_MAX)
     };
 
     let mut bulk = BulkWrite {
@@ -266,7 +272,8 @@ async fn send_to_leader(
     };
     let state = &context.state;
     let target = Target::Object(class, &writes[0].0);
-    let mut answer = match (state.catalog().version()).require(Feature::ObjectCopies, "a request") {
+    let mut answer = match (state.catalog().version()).require(Feature::BulkTransfers, "a request")
+    {
         Ok(()) => {
             (state.call(
                 target,

@@ -76,7 +76,7 @@ pub(crate) async fn export_page(
         ..QueryObjects::default()
     };
     let sets = partition_sets(grid_of(&view, &deployed)?, &selection);
-    let has_lines = view.version().has(Feature::ObjectCopies);
+    let has_lines = view.version().has(Feature::BulkTransfers);
     drop((view, deployed));
 
     let (items, more) = if has_lines {

@@ -6,7 +6,7 @@ use super::Consistency;
 use super::query_operators::ListedObjects;
 use crate::id::PartitionId;
 
-/// Reads one page of an export from the partitions of one group. `Feature::ObjectCopies`.
+/// Reads one page of an export from the partitions of one group. `Feature::BulkTransfers`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExportObjects {
     /// The name of the class.
@@ -32,7 +32,7 @@ pub struct ExportObjects {
     pub revision: u64,
 }
 
-/// A page of an export. `Feature::ObjectCopies`.
+/// A page of an export. `Feature::BulkTransfers`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExportPage {
     /// In id order.
@@ -46,7 +46,7 @@ pub struct ExportPage {
     pub skipped: Vec<PartitionId>,
 }
 
-/// An object in a page of an export. `Feature::ObjectCopies`.
+/// An object in a page of an export. `Feature::BulkTransfers`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExportedObject {
     /// Its id.

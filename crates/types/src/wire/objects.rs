@@ -112,8 +112,8 @@ impl WriteObject {
     pub const NEVER: u64 = u64::MAX;
 }
 
-/// Writes to different objects, each of which is a turn of its own. The host fails the whole
-/// request unless it leads the partition of the first object. `Feature::ObjectCopies`.
+/// Writes to different objects. Each write is a separate turn. The host fails the whole
+/// request unless it leads the partition of the first object. `Feature::BulkTransfers`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WriteObjects {
     /// The writes.
@@ -121,7 +121,7 @@ pub struct WriteObjects {
     pub writes: Vec<WriteObject>,
 }
 
-/// The result of [`WriteObjects`]. `Feature::ObjectCopies`.
+/// The result of [`WriteObjects`]. `Feature::BulkTransfers`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct FailedWrites {
     /// The problems by the positions of their writes, counted from 0. All other writes have

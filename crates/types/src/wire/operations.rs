@@ -56,7 +56,7 @@ pub enum Op {
     /// Write fields of an object, or delete it: a turn without guest code.
     #[prost(message, tag = "12")]
     WriteObject(WriteObject),
-    /// Write many objects (`Feature::ObjectCopies`).
+    /// Write many objects (`Feature::BulkTransfers`).
     #[prost(message, tag = "147")]
     WriteObjects(WriteObjects),
     /// Read one field.
@@ -68,7 +68,7 @@ pub enum Op {
     /// List one page of the objects of a class in one partition.
     #[prost(message, tag = "15")]
     ListObjects(ListObjects),
-    /// Read one page of an export from the partitions of one group. `Feature::ObjectCopies`.
+    /// Read one page of an export from the partitions of one group. `Feature::BulkTransfers`.
     #[prost(message, tag = "141")]
     ExportObjects(ExportObjects),
     /// Upload a chunk of a component to the host.
@@ -292,7 +292,7 @@ pub enum Answer {
     /// Of [`Op::WriteObject`].
     #[prost(message, tag = "12")]
     Written(Written),
-    /// Of [`Op::WriteObjects`] (`Feature::ObjectCopies`).
+    /// Of [`Op::WriteObjects`] (`Feature::BulkTransfers`).
     #[prost(message, tag = "147")]
     FailedWrites(FailedWrites),
     /// Of [`Op::ReadField`].
@@ -304,7 +304,7 @@ pub enum Answer {
     /// Of [`Op::ListObjects`].
     #[prost(message, tag = "15")]
     Objects(ObjectPage),
-    /// Of [`Op::ExportObjects`]. `Feature::ObjectCopies`.
+    /// Of [`Op::ExportObjects`]. `Feature::BulkTransfers`.
     #[prost(message, tag = "141")]
     Exported(ExportPage),
     /// Of [`Op::PutChunk`].

@@ -27,7 +27,7 @@ use super::object_json::{WriteKind, WriteRequest, read_object};
 use super::objects::{ObjectWrite, send_write};
 use crate::audit::record_write;
 use crate::context::Context;
-use crate::error::{ApiError, ProblemDocument, Result};
+use crate::error::{ApiError, ProblemDocument, Result, retry_after_ms};
 use crate::http::IdempotencyKey;
 use crate::limits::{CallerSlot, Load};
 
@@ -55,6 +55,9 @@ pub struct BulkWriteResult {
     /// The errors by the ids of their objects. All other objects are written.
     #[schema(value_type = HashMap<String, ProblemDocument>)]
     pub failed: BTreeMap<String, Box<RawValue>>,
+    /// The longest time that a failed write should wait before its retry.
+    #[serde(skip)]
+    pub(crate) retry_after_ms: Option<u64>,
 }
 
 /// The writes of one request.
@@ -123,6 +126,7 @@ pub(crate) async fn replace_objects(
         round: Round::default(),
         result: BulkWriteResult {
             failed: BTreeMap::new(),
+            retry_after_ms: None,
         },
     };
     for (position, (object, document)) in documents.into_iter().enumerate() {
@@ -228,6 +232,8 @@ impl BulkWrite<'_> {
 
     fn fail(&mut self, object: &ObjectId, error: ApiError) {
         let error = error.on("write", format_args!("{}/{object}", self.class));
+        let wait_ms = retry_after_ms(error.problem());
+        self.result.retry_after_ms = self.result.retry_after_ms.max(wait_ms);
         let document = self
             .context
             .disclose(Some(self.class), error)

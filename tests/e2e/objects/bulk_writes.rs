@@ -20,8 +20,8 @@ fn objects(count: usize) -> Map<String, Value> {
     (0..count).map(object).collect()
 }
 
-fn write(class: &Class, query: &str, objects: &Map<String, Value>) -> Call {
-    let call = class.http.post(format!("{}/writes{query}", class.path()));
+fn write(class: &Class, objects: &Map<String, Value>) -> Call {
+    let call = class.http.post(format!("{}/writes", class.path()));
     call.json(&json!({ "objects": objects }))
 }
 
@@ -48,23 +48,25 @@ async fn each_object_has_its_own_result(server: Server) {
     let mut objects = objects(600);
     objects["o7"] = json!({ "fields": { "n": { "$base64": "?" } } });
     objects["o599"] = json!({ "fields": { "a": 1, "b": 2, "c": 3 } });
-    let failed = failures(write(&class, "?only_new=true", &objects)).await;
+    let failed = failures(write(&class, &objects).header("if-none-match", "*")).await;
     assert_eq!(
         Value::from(failed),
         json!({ "o7": "invalid", "o300": "version-mismatch", "o599": "write-limit" })
     );
     assert_eq!(count(&class).await, 598);
     assert_eq!(class.object("o598").fields().await, json!({ "n": 598 }));
+    let stale = write(&class, &objects).header("if-match", "\"1.1000\"");
+    assert_eq!(failures(stale).await.len(), 600);
     assert_eq!(existing.fields().await, json!({ "old": true }));
 
-    assert_eq!(failures(write(&class, "", &objects)).await.len(), 2);
+    assert_eq!(failures(write(&class, &objects)).await.len(), 2);
     assert_eq!(existing.fields().await, json!({ "n": 300 }));
 }
 
 async fn repetition_with_a_key_takes_effect_once(server: Server) {
     let class = Class::deploy(&server, "Keyed", guests::counter(), "").await;
     for _ in 0..2 {
-        let call = write(&class, "", &objects(3)).header("idempotency-key", "k");
+        let call = write(&class, &objects(3)).header("idempotency-key", "k");
         assert_eq!(failures(call).await, Map::new());
     }
     let alone = class.object("o1").put(&json!({ "n": 1 }));
@@ -85,20 +87,22 @@ async fn malformed_request_writes_nothing(server: Server) {
         let call = class.http.post(format!("{}/writes", class.path()));
         call.json_text(&body).send().await.problem(Code::Invalid);
     }
-    assert_eq!(failures(write(&class, "", &objects(0))).await, Map::new());
+    assert_eq!(failures(write(&class, &objects(0))).await, Map::new());
     assert_eq!(count(&class).await, 0);
 }
 
 async fn each_object_counts_for_the_limits_of_its_class(server: Server) {
     let limits = "[class.limits]\nrate = 1\nburst = 5";
     let rated = Class::deploy(&server, "Rated", guests::counter(), limits).await;
-    let failed = failures(write(&rated, "", &objects(100))).await;
+    let failed = failures(write(&rated, &objects(100))).await;
     assert!((50..100).contains(&failed.len()), "{failed:?}");
     assert!(failed.values().all(|code| code == "overloaded"));
+    let again = write(&rated, &objects(100)).send().await;
+    assert_eq!(again.header("retry-after"), Some("1"));
 
     let limits = "[class.limits]\nconcurrency = 1";
     let narrow = Class::deploy(&server, "Narrow", guests::counter(), limits).await;
-    assert_eq!(failures(write(&narrow, "", &objects(5))).await, Map::new());
+    assert_eq!(failures(write(&narrow, &objects(5))).await, Map::new());
 }
 
 async fn import_of_several_batches_stops_and_continues(server: Server) {

@@ -193,7 +193,8 @@ async fn objects_and_fields(class: &Class) -> Vec<Reply> {
             .await
             .expect(200),
         class.object("p").put(&json!({})).send().await.expect(201),
-        http.post(at("/writes?only_new=true"))
+        http.post(at("/writes"))
+            .header("if-none-match", "*")
             .json(&json!({ "objects": { "p": { "fields": {} } } }))
             .send()
             .await

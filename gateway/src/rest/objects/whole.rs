@@ -1,10 +1,10 @@
 //! Reads and writes whole objects as JSON documents.
 
-use axum::http::header::ETAG;
+use axum::http::header::{ETAG, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Precondition, Tag, WriteMode, Written};
+use oprc_types::wire::{Tag, WriteMode, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -136,41 +136,31 @@ pub(crate) async fn change(
     respond_with_version(&context, &class, &object, &written, id)
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct OnlyNewParam {
-    /// The write of an object that exists fails with `version-mismatch`.
-    #[param(default = false)]
-    only_new: Option<bool>,
-}
-
 /// Replace or create many objects
 ///
-/// Each object is written as by a PUT, and succeeds or fails alone. The idempotency key applies to
-/// each object.
+/// Each object is written as by a PUT, and succeeds or fails alone. The conditions and the
+/// idempotency key apply to each object.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/writes", operation_id = "replaceObjects",
-    params(WriteParams, OnlyNewParam, IdempotencyKey, PreferLenient), request_body = BulkWriteRequest,
+    params(WriteParams, WriteCondition, IdempotencyKey, PreferLenient), request_body = BulkWriteRequest,
     responses((status = 200, description = "The writes that have failed.", body = BulkWriteResult,
-        headers(("Oprc-Invocation-Id")))))]
+        headers(("Oprc-Invocation-Id"), ("Retry-After")))))]
 pub(crate) async fn replace_many(
     context: Context,
     Path(class): Path<ClassName>,
     Query(params): Query<WriteParams>,
-    Query(OnlyNewParam { only_new }): Query<OnlyNewParam>,
+    WriteCondition(precondition): WriteCondition,
     id: IdempotencyKey,
     headers: HeaderMap,
     JsonText(text): JsonText,
 ) -> Result<Response> {
-    let precondition = only_new.unwrap_or_default().then(|| Precondition {
-        absent: true,
-        ..Precondition::default()
-    });
     let write = params.apply(ObjectWrite::new(WriteMode::Replace, Vec::new()))?;
     let write = write
         .only_if(precondition)
         .lenient(prefers_lenient(&headers));
     let result = Box::pin(replace_objects(&context, &class, &text, write, &id)).await?;
-    id.add_headers(Json(result).into_response(), false)
+    let seconds = result.retry_after_ms.map(|ms| ms.div_ceil(1_000));
+    let retry_after = seconds.map(|seconds| [(RETRY_AFTER, seconds)]);
+    id.add_headers((retry_after, Json(result)).into_response(), false)
 }
 
 /// The version of an object after a write.

@@ -64,7 +64,7 @@ async fn send(writer: &Writer<'_>, objects: Vec<(&InputObject, &mut Progress)>) 
     let key = writer.overwrite.then(own_key);
     let request = writer.client.post(&class_path(writer.class, &["writes"]));
     let request = (writer.batch.write(request, objects[0].0.was_stored, body))
-        .switch("only_new", !writer.overwrite)
+        .header("if-none-match", (!writer.overwrite).then_some("*"))
         .header("idempotency-key", key.as_ref());
     let result = request.read::<BulkWriteResult>().await;
 

@@ -223,6 +223,36 @@ fn interrupted_import_and_export_are_continued() {
 }
 
 #[test]
+fn export_continues_no_file_of_a_purged_class_and_leaves_no_empty_file() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Purged", guests::counter(), "").await;
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("objects.jsonl");
+        let path = file.to_str().unwrap();
+        let command = ["class", "export", &class.name, path, "--resume"];
+
+        let unfinished = json!({ "$unfinished-import": true });
+        class.object("z").put(&unfinished).send().await.ok();
+        server.cli(&command).await.fails(1);
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+        class.object("m").put(&json!({ "n": 1 })).send().await.ok();
+        server.cli(&command).await.fails(1);
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
+
+        server.cli(&["rm", &class.name, "--purge"]).await.ok();
+        class.redeploy(guests::counter(), "").await.ok();
+        class.object("a").put(&json!({ "n": 2 })).send().await.ok();
+        server.cli(&command).await.ok();
+        assert_eq!(
+            fs::read_to_string(&file).unwrap(),
+            "{\"id\":\"a\",\"state_version\":1,\"fields\":{\"n\":2}}\n"
+        );
+    });
+}
+
+#[test]
 fn array_is_imported_and_a_filtered_table_is_resumed() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

@@ -62,6 +62,8 @@ pub(crate) struct ExportArgs {
 struct Export<'a> {
     client: &'a Client,
     class: &'a ClassName,
+    /// Changes when the class is purged or restored.
+    identity: Option<String>,
     selection: Selection<'a>,
     /// The delimiter and the declared state, if the export is a table.
     table: Option<(u8, DeclaredState)>,
@@ -96,15 +98,18 @@ pub(crate) async fn run(client: &Client, args: ExportArgs) -> Result<()> {
         (None, None) => FileFormat::Jsonl,
     };
     check_class(client, class).await?;
-    let mut table = None;
-    if let Some(delimiter) = format.delimiter() {
-        let deployed = read_class(client, class).await?;
-        let state = DeclaredState::new(deployed.state_version, deployed.state_schema.as_deref());
-        table = Some((delimiter, state));
-    }
+    let deployed = read_class(client, class).await?;
+    let table = format.delimiter().map(|delimiter| {
+        let schema = deployed.state_schema.as_deref();
+        (
+            delimiter,
+            DeclaredState::new(deployed.state_version, schema),
+        )
+    });
     let export = Export {
         client,
         class,
+        identity: deployed.identity,
         selection: Selection::new(client, class, &args.selection),
         table,
     };
@@ -149,8 +154,8 @@ impl Export<'_> {
             )));
         }
         // The name keeps an export of another class or with other conditions from continuing it.
-        let (class, conditions) = (self.class, name_suffix(&self.selection));
-        let partial = path.with_added_extension(format!("{class}{conditions}.partial"));
+        let suffix = name_suffix(&self.selection, self.identity.as_deref());
+        let partial = path.with_added_extension(format!("{}.{suffix}.partial", self.class));
         let name = partial.display();
         let file = File::options()
             .read(true)
@@ -170,11 +175,20 @@ impl Export<'_> {
         } else {
             Checkpoint::default()
         };
+        if resume && done.objects == 0 {
+            let note = "note: the export begins anew, because no partial file has objects of this \
+                        class with these conditions";
+            self.client.note(note);
+        }
         file.set_len(done.bytes)?;
-        let mut summary = self.write_lines(&done, &file).await.inspect_err(|_| {
-            self.client
-                .note(&format!("note: --resume continues the export in {name}"));
-        })?;
+        let written = self.write_lines(&done, &file).await;
+        if written.is_err() && file.metadata()?.len() == 0 {
+            fs::remove_file(&partial)?;
+        } else if written.is_err() {
+            let note = format!("note: --resume continues the export in {name}");
+            self.client.note(&note);
+        }
+        let mut summary = written?;
 
         let Some((delimiter, state)) = &self.table else {
             file.sync_all()?;
@@ -237,7 +251,12 @@ impl Export<'_> {
         out.flush()?;
 
         // If the class was removed meanwhile, its last objects have only seemed to be deleted.
-        check_class(self.client, self.class).await?;
+        if read_class(self.client, self.class).await?.identity != self.identity {
+            return Err(Failure::Unsuccessful(
+                format!("{} was purged or restored during the export", self.class),
+                "repeat the export, which then begins anew",
+            ));
+        }
         Ok(summary)
     }
 

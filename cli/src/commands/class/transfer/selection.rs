@@ -16,14 +16,13 @@ use crate::failure::{Failure, Result};
 /// How often an object is read, if it changes around each read.
 const ATTEMPTS: usize = 5;
 
-/// A part of a file name that differs for other conditions. It is empty without conditions.
-pub(super) fn name_suffix(selection: &Selection<'_>) -> String {
-    if !selection.has_conditions() {
-        return String::new();
-    }
+/// A part of a file name that differs for other conditions, and for another `identity` of the
+/// class.
+pub(super) fn name_suffix(selection: &Selection<'_>, identity: Option<&str>) -> String {
     let mut hasher = DefaultHasher::new();
-    (selection.conditions, selection.filter.map(RawValue::get)).hash(&mut hasher);
-    format!(".{:016x}", hasher.finish())
+    let filter = selection.filter.map(RawValue::get);
+    (identity, selection.conditions, filter).hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
 }
 
 /// Returns the ids of the objects that match, and still have these `versions`. The export asks this

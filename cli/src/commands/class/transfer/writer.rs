@@ -97,7 +97,13 @@ impl<'a> Writer<'a> {
     ) -> Result<Self> {
         let limit = |key: &str| {
             let limit = deployed.limits.get(key).map(|limit| *limit as usize);
-            limit.ok_or_else(|| Failure::unexpected(format!("the class has no limit {key}")))
+            // The server shows the limits of a class only to callers that may read it.
+            limit.ok_or_else(|| {
+                Failure::Unsuccessful(
+                    format!("this key may not read the limits of {class}"),
+                    "an import needs the scopes read and write",
+                )
+            })
         };
         let size_max = WriteSize {
             keys: limit("write_keys")?,

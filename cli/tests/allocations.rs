@@ -107,7 +107,10 @@ fn calls_stay_within_their_allocations() {
 
     let mut exceeded = Vec::new();
     for (path, media_type, body, count_max) in CALLS {
+        let mut body = body.to_owned();
         let mut call = || {
+            // With other arguments, a read runs its method, and does not get a memoized result.
+            body.push(' ');
             client.send("POST", path, media_type, body.as_bytes());
             COUNT.swap(0, Relaxed)
         };

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use oprc_tests::grpc::{Grpc, call as grpc_call};
-use oprc_tests::{Class, Http, Kind, Reply, Server, embedded, eventually, guests, run, unique};
+use oprc_tests::{
+    Class, Http, Kind, Metrics, Reply, Server, embedded, eventually, guests, run, unique,
+};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tonic_types::StatusExt as _;
@@ -170,6 +172,25 @@ async fn limited_key(root: &Http, limits: Value) -> (String, Http) {
         .json();
     assert_eq!(made["limits"], limits);
     (name, root.with_key(made["token"].as_str().unwrap()))
+}
+
+#[test]
+fn bulk_write_within_the_concurrency_of_its_key_counts_no_rejection() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&root, "Bulk", guests::counter(), "").await;
+        let (_, narrow) = limited_key(&root, json!({ "concurrency": 2 })).await;
+        let object = |n| (format!("o{n}"), json!({ "fields": { "count": n } }));
+        let objects: Value = (0..7).map(object).collect();
+
+        let write = narrow.post(format!("{}/writes", class.path()));
+        let written = write.json(&json!({ "objects": objects })).send().await;
+        assert_eq!(written.ok().json()["failed"], json!({}));
+        let metrics = Metrics::of(&root).await;
+        let calls = [("reason", "calls")];
+        assert_eq!(metrics.sum("oprc_gateway_shed_total", &calls), 0);
+    });
 }
 
 async fn key_limits(kind: Kind) {

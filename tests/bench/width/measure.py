@@ -18,6 +18,7 @@ from oprc_client import Oprc
 
 ENTRIES = 1_000
 STEPS = 50
+MCP_RESULT_BYTES_MAX = 2**20
 STORE = """
     INSERT INTO entries SELECT 'big', id, title, done, rank
     FROM json_to_recordset(%s::json -> 0) AS entry(id text, title text, done bool, rank int)
@@ -203,11 +204,12 @@ def measure_interfaces() -> None:
     nested = call("small", "nested-calls", f"[{STEPS}]")
     name = "a workflow step, against a nested call"
     beside_oprc(name, lambda it: it.run_workflow(STEPS), nested, items=STEPS)
-    for work, load in [
-        ("a small read", partial(read, "small", "value")),
-        ("1,000 entries", partial(read, "big", "load")),
+    for work, load, result_bytes in [
+        ("a small read", partial(read, "small", "value"), 1),
+        ("1,000 entries", partial(read, "big", "load"), ENTRIES * (args.value_bytes + 100)),
     ]:
-        beside_oprc(f"{work} over MCP, against REST", load(Oprc.by_mcp), load())
+        if result_bytes < MCP_RESULT_BYTES_MAX:
+            beside_oprc(f"{work} over MCP, against REST", load(Oprc.by_mcp), load())
         beside_oprc(f"{work} over gRPC, against REST", load(Oprc.by_grpc), load())
     for work, load in [
         ("a write", partial(call, "small", "add", "[]")),

@@ -253,7 +253,7 @@ class Reader {
       return checkHelpers(this.#checker, type) ? { ...schema, mayHaveHelpers: true } : schema;
     } catch (error) {
       if (!(error instanceof UnsupportedType)) throw error;
-      const hint = `hint: a property can have ${TYPES}. Keep anything else in a #private property, which lasts for one call`;
+      const hint = `hint: a property can have ${TYPES}. Keep anything else in a #private property with /** @transient */, which lasts for one call`;
       throw new Error(
         `the property ${error.path} of ${className} cannot be stored: ${error.message}\n${hint}`,
         { cause: error },

@@ -295,8 +295,11 @@ impl WebPage {
         .await;
     }
 
-    /// Sends a command, and returns its result; null if it failed.
-    pub(crate) fn call(&mut self, method: &str, params: &Value) -> Value {
+    /// Sends a command of the `DevTools` protocol, and returns its result; null if it failed.
+    ///
+    /// # Panics
+    /// If the browser has exited.
+    pub fn call(&mut self, method: &str, params: &Value) -> Value {
         self.last_id += 1;
         let mut command = json!({ "id": self.last_id, "method": method, "params": params });
         if !self.session.is_null() {

@@ -1,6 +1,7 @@
 // Builds elements. Text from the server is always inserted as text, never as HTML.
 
 import { ApiError, NoResponse } from "./api.js";
+import { timeText } from "./times.js";
 
 /** Time for which a notice is shown. */
 const NOTICE_MS = 8000;
@@ -73,8 +74,7 @@ export function time(ms) {
   // JSON if it is not exact.
   const date = new Date(ms?.rawJSON ? NaN : ms);
   if (Number.isNaN(date.getTime())) return h("span", {}, "after the year 275760");
-  const text = date.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "medium" });
-  return h("time", { datetime: date.toISOString() }, text);
+  return h("time", { datetime: date.toISOString() }, timeText(date.getTime()));
 }
 
 /** `1 class`, `2 classes`. */

@@ -2,6 +2,7 @@
 
 import { follow, get, path } from "./api.js";
 import { block, button, count, facts, failure, h, link, time } from "./dom.js";
+import { clockText, timeText } from "./times.js";
 
 /** Lines at the beginning. */
 const LINES_AT_FIRST = 200;
@@ -33,7 +34,11 @@ function lineItem(name, { time_us: us, object, method, stream, line }) {
   return h(
     "li",
     { class: stream },
-    h("time", { datetime: date.toISOString() }, date.toLocaleTimeString()),
+    h(
+      "time",
+      { datetime: date.toISOString(), title: timeText(date.getTime()) },
+      clockText(date.getTime()),
+    ),
     " ",
     h(
       "small",

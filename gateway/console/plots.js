@@ -1,6 +1,7 @@
 // Plots of calls, errors and durations over the last hour, from the statistics of a class.
 
 import { count, h } from "./dom.js";
+import { minuteText } from "./times.js";
 
 const HOUR_MS = 3_600_000;
 const SVG = "http://www.w3.org/2000/svg";
@@ -16,9 +17,6 @@ export function duration(us) {
   if (us === null) return "over 10 s";
   return us < 1e6 ? `${us / 1000} ms` : `${us / 1e6} s`;
 }
-
-/** The hour and minute of a time in milliseconds since the Unix epoch. */
-export const minute = (ms) => new Date(ms).toLocaleTimeString(undefined, { timeStyle: "short" });
 
 /** The three plots of a class. */
 export function plots(name, statistics) {
@@ -115,7 +113,7 @@ function plot(label, statistics, shapes) {
   const figures = (interval) => {
     const { start_ms: start, calls, failed, p50_us: half, p99_us: most } = interval;
     const text =
-      `${minute(start)}: ${count(calls, "call")}, ${failed.toLocaleString()} failed, ` +
+      `${minuteText(start)}: ${count(calls, "call")}, ${failed.toLocaleString()} failed, ` +
       `p50 ${duration(half)}, p99 ${duration(most)}`;
     const area = { class: "interval", x: column(statistics, interval), width: 1, height: HEIGHT };
     return svg("rect", area, svg("title", {}, text));
@@ -136,3 +134,5 @@ function svg(tag, attributes, ...children) {
   element.append(...children);
   return element;
 }
+
+export { minuteText as minute };

@@ -13,10 +13,11 @@ export const key = {
 
 /** A request that failed. `problem` is the problem document of the gateway. */
 export class ApiError extends Error {
-  constructor(status, problem) {
+  constructor(status, problem, headers = new Headers()) {
     super(problem.detail ?? problem.title ?? `The gateway answered with status ${status}.`);
     this.status = status;
     this.problem = problem;
+    this.headers = headers;
   }
 }
 
@@ -24,6 +25,13 @@ export class ApiError extends Error {
 export class NoResponse extends Error {
   constructor() {
     super("The gateway does not respond.");
+  }
+}
+
+/** A file that the user has chosen has changed or is gone. No request was sent. */
+export class UnreadableFile extends Error {
+  constructor(name, cause) {
+    super(`The file ${name} has changed; choose it again.`, { cause });
   }
 }
 
@@ -79,13 +87,45 @@ export function parse(text) {
 }
 
 /**
- * Sends a request. `body` is a form, or becomes JSON. Returns the response, or throws an `ApiError`
- * or `NoResponse`.
+ * Sends a request. `body` is a form, or becomes JSON. Returns the response when all of it has
+ * arrived, or throws an `ApiError`, `NoResponse` or `UnreadableFile`. A request that changes
+ * something goes through write.js.
  * @param {string} method
  * @param {string} url
  * @param {{ body?: unknown, headers?: Record<string, string>, signal?: AbortSignal }} [options]
  */
-export async function send(method, url, { body, headers = {}, signal } = {}) {
+export async function send(method, url, { body, headers, signal } = {}) {
+  const content = body instanceof FormData ? await withFilesRead(body) : body;
+  const response = await open(method, url, { body: content, headers, signal });
+  await response.clone().arrayBuffer().catch(lost(signal));
+  return response;
+}
+
+/** A copy of a form with its files in memory. `fetch` fails alike for a file and the network. */
+async function withFilesRead(form) {
+  const copy = new FormData();
+  for (const [name, value] of form) {
+    if (value instanceof File) {
+      const bytes = await value.arrayBuffer().catch((error) => {
+        throw new UnreadableFile(value.name, error);
+      });
+      copy.append(name, new File([bytes], value.name, { type: value.type }));
+    } else {
+      copy.append(name, value);
+    }
+  }
+  return copy;
+}
+
+/** Returns a handler for the failure of a connection. */
+const lost = (signal) => (error) => {
+  if (signal?.aborted) throw error;
+  reconnect();
+  throw new NoResponse();
+};
+
+/** Like `send`, but returns a successful response as soon as its headers have arrived. */
+async function open(method, url, { body, headers, signal }) {
   // Under `oprc dev`, other pages without a token are visitors.
   const all = { ...headers, "oprc-console": "1" };
   if (key.get()) all.authorization = `Bearer ${key.get()}`;
@@ -98,20 +138,16 @@ export async function send(method, url, { body, headers = {}, signal } = {}) {
     cache: "no-store",
     body: isJson ? JSON.stringify(body) : body,
   });
-  const response = await fetch(request).catch((error) => {
-    if (signal?.aborted) throw error;
-    reconnect();
-    throw new NoResponse();
-  });
+  const response = await fetch(request).catch(lost(signal));
   if (response.ok) return response;
-  const text = await response.text();
+  const text = await response.text().catch(lost(signal));
   let problem = {};
   try {
     problem = parse(text);
   } catch {
     // a proxy between browser and gateway answered
   }
-  throw new ApiError(response.status, problem);
+  throw new ApiError(response.status, problem, response.headers);
 }
 
 /** Reads a JSON document. */
@@ -126,7 +162,7 @@ export async function follow(url, onEvent, signal) {
   let last;
   while (!signal.aborted) {
     try {
-      const response = await send("GET", url(last), {
+      const response = await open("GET", url(last), {
         headers: { accept: "text/event-stream, application/problem+json" },
         signal,
       });

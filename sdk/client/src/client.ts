@@ -8,7 +8,8 @@ import {
   type MethodTarget,
   type ObjectTarget,
 } from "./core.js";
-import type { Status } from "./session.js";
+import type { PendingCall } from "./pending.js";
+import type { Status } from "./status.js";
 import type { Client, Method } from "./types.js";
 
 const cores = new WeakMap<object, Core>();
@@ -94,14 +95,42 @@ export function withOptions<A extends unknown[], R>(
 
 /** The state of a client's connection. */
 export function status(client: object): Status {
-  return coreOf(client).status;
+  return coreOf(client).status.current;
 }
 
 /** Calls `listener` at each change of the {@link status}. Returns a function that ends this. */
 export function onStatus(client: object, listener: (status: Status) => void): () => void {
-  const listeners = coreOf(client).statusListeners;
+  const listeners = coreOf(client).status.listeners;
   listeners.add(listener);
   return () => void listeners.delete(listener);
+}
+
+/** The writing calls of a client that have not ended, oldest first. */
+export function pendingCalls(client: object): readonly PendingCall[] {
+  return coreOf(client).pending.list();
+}
+
+/** Calls `listener` when the {@link pendingCalls} change. Returns a function that ends this. */
+export function onPendingCalls(
+  client: object,
+  listener: (calls: readonly PendingCall[]) => void,
+): () => void {
+  const { listeners } = coreOf(client).pending;
+  listeners.add(listener);
+  return () => void listeners.delete(listener);
+}
+
+/**
+ * Lets the browser ask before the user leaves the page with {@link pendingCalls}. Outside a browser
+ * it does nothing. Returns a function that ends this.
+ */
+export function warnBeforeLeaving(client: object): () => void {
+  const { pending } = coreOf(client);
+  const warn = (event: Event) => {
+    if (pending.list().length > 0) event.preventDefault();
+  };
+  globalThis.addEventListener?.("beforeunload", warn);
+  return () => globalThis.removeEventListener?.("beforeunload", warn);
 }
 
 /**

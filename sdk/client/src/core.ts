@@ -1,10 +1,13 @@
 // The state of a client that outlives its users' sessions.
-import { CallError, notify } from "./errors.js";
+import { amended, CallError, notify, toCallError, unreachable, userChanged } from "./errors.js";
+import { isAnyReachable } from "./http.js";
 import { CallQueue, type Position } from "./order.js";
-import type { Address } from "./protocol.js";
-import { Session, type Owner, type Status } from "./session.js";
+import { PendingCalls } from "./pending.js";
+import type { Address, ClassDescription } from "./protocol.js";
+import { Session, type Owner } from "./session.js";
+import { StatusTracker } from "./status.js";
 import { userOf } from "./token.js";
-import { keepAlive, startTimer } from "./waits.js";
+import { backOffMs, keepAlive, sleep, startTimer, until } from "./waits.js";
 
 /** After this time without an answer, `token` is asked again. It doubles each time. */
 const TOKEN_PATIENCE_MS = 10_000;
@@ -23,15 +26,23 @@ export interface ClientOptions {
   url?: string | readonly string[];
   /**
    * A function is asked for each call and subscription, for each reconnect, and before its last
-   * token expires. So it should keep a token while that is fresh, as OIDC libraries do.
+   * token expires. So it should keep a token while that is fresh, as OIDC libraries do. It returns
+   * nothing if no user is signed in, and throws if it cannot renew the token.
    */
   token?: Token | ((request: TokenRequest) => Token | PromiseLike<Token>);
   /** The time for a call with all its retries; 30 seconds by default. */
   timeoutMs?: number;
+  /**
+   * A writing call that fails for a transient reason, such as a timeout or an expired token, does
+   * not throw. It stays in `pendingCalls` with its error, until a retry ends it or it is discarded.
+   */
+  keepFailedCalls?: boolean;
 }
 
 export interface CallOptions {
   timeoutMs?: number;
+  /** Overrides the option of the client. */
+  keepFailedCalls?: boolean;
   /**
    * Each call has a random key, so that its retries take effect once. Set it for a single call that
    * must take effect once even if your program restarts and repeats it.
@@ -71,11 +82,13 @@ interface Question {
 
 export class Core implements Owner {
   readonly options: ClientOptions;
-  readonly statusListeners: Set<(status: Status) => void> = new Set();
+  readonly pending: PendingCalls = new PendingCalls();
+  readonly status: StatusTracker = new StatusTracker(() => this.pending.retryAll());
   readonly changeListeners: Set<(change: Change) => void> = new Set();
   readonly deploymentListeners: Set<(className: string) => void> = new Set();
   readonly liveValues: Set<LiveValue> = new Set();
-  status: Status = "idle";
+  /** The last description of each class. It tells which calls are read-only while offline. */
+  readonly descriptions: Map<string, ClassDescription> = new Map();
   readonly #queues = new Map<string, CallQueue>();
   /** The newest version of each class that has answered. */
   readonly #versions = new Map<string, number>();
@@ -84,6 +97,12 @@ export class Core implements Owner {
   #current?: { user: string; session: Session };
   /** The newest question to the application's `token`. */
   #question?: Question;
+  /** How often the application's `token` has answered. A later answer outdates an exception. */
+  #answers = 0;
+  /** The application's `token` has thrown in `refresh`, and has not answered since. */
+  #mayBeSignedOut = false;
+  /** The running check whether a gateway responds. */
+  #probe?: Promise<boolean>;
   #closed?: CallError;
 
   constructor(options: ClientOptions) {
@@ -103,19 +122,46 @@ export class Core implements Owner {
     return whole.map((url) => url.replace(/\/+$/, ""));
   }
 
-  /** The session of the user who is signed in now. Concurrent callers share one question. */
+  /** The session of the user whom the application has named last. */
+  get lastSession(): Session | undefined {
+    return this.#current?.session;
+  }
+
+  /**
+   * The session of the user who is signed in now. If the application's `token` throws, this fails
+   * with `unreachable` while no gateway responds, and otherwise with `unauthenticated`.
+   */
   session(): Promise<Session> {
-    return this.#question?.isOpen ? this.#question.session : this.#ask();
+    return this.#askOnce().catch((error) => this.#explain(error));
+  }
+
+  /** Like `session`, but asks again while the client is offline. */
+  async sessionWhenOnline(signal?: AbortSignal, first?: Promise<Session>): Promise<Session> {
+    for (let failures = 0, asked = first; ; failures++, asked = undefined) {
+      try {
+        return await until(asked ?? this.session(), signal);
+      } catch (error) {
+        if (toCallError(error).code !== "unreachable") throw error;
+        await sleep(backOffMs(failures), signal);
+      }
+    }
+  }
+
+  /** An exception changes no status here, because the session's token may still be valid. */
+  renewToken(): Promise<Session> {
+    return this.#mayBeSignedOut ? this.session() : this.#askOnce();
   }
 
   /** Asks for the token although a question is open, whose answer can be for the previous user. */
   async refresh(): Promise<void> {
+    const answers = this.#answers;
     try {
       await this.#ask();
+      this.status.setRefused(false);
     } catch (error) {
-      // Some libraries throw when no user is signed in.
-      this.#sessionOf(null);
-      throw error;
+      // Some libraries throw when no user is signed in, but all of them throw while offline.
+      if (answers === this.#answers) this.#mayBeSignedOut = true;
+      await this.#explain(error);
     } finally {
       this.announce({ kind: "credentials" });
     }
@@ -152,15 +198,6 @@ export class Core implements Owner {
     for (const listener of this.deploymentListeners) notify(listener, className);
   }
 
-  setStatus(status: Status): void {
-    if (status === this.status) return;
-    this.status = status;
-    // later, because a listener can use the client, which is in the middle of a transition
-    queueMicrotask(() => {
-      for (const listener of this.statusListeners) notify(listener, status);
-    });
-  }
-
   announce(change: Change): void {
     for (const listener of this.changeListeners) listener(change);
   }
@@ -168,7 +205,30 @@ export class Core implements Owner {
   close(): void {
     this.#closed = new CallError("closed", "the client was closed");
     this.#current?.session.end(this.#closed);
+    this.status.setRefused(false);
+    this.status.setTokenFailure(undefined);
     this.announce({ kind: "credentials" });
+  }
+
+  /** Concurrent callers share one question. */
+  #askOnce(): Promise<Session> {
+    return this.#question?.isOpen ? this.#question.session : this.#ask();
+  }
+
+  /** Throws the failure of a question, after finding out whether the network is its cause. */
+  async #explain(thrown: unknown): Promise<never> {
+    const error = toCallError(thrown);
+    if (error.code !== "unauthenticated") throw error;
+    const answers = this.#answers;
+    this.#probe ??= isAnyReachable(this.urls()).finally(() => (this.#probe = undefined));
+    const isOnline = await this.#probe;
+    if (this.#closed) throw this.#closed;
+
+    if (answers === this.#answers) {
+      if (isOnline && this.#mayBeSignedOut) this.#sessionOf(null);
+      this.status.setTokenFailure(isOnline ? "unauthenticated" : "offline");
+    }
+    throw isOnline ? error : amended(unreachable(error.detail), { cause: error.cause });
   }
 
   async #ask(patienceMs = TOKEN_PATIENCE_MS): Promise<Session> {
@@ -188,7 +248,7 @@ export class Core implements Owner {
     const session = new Promise<Session>((resolve, reject) => {
       const timer = startTimer(patienceMs, () => {
         const isNewest = this.#question === question;
-        const next = isNewest ? this.#ask(2 * patienceMs) : this.session();
+        const next = isNewest ? this.#ask(2 * patienceMs) : this.#askOnce();
         // What waits for this answer must not go on as a user who has signed in meanwhile.
         const isSameUser = () => user === undefined || user === this.#current?.user;
         next.then((it) => (isSameUser() ? resolve(it) : reject(userChanged())), reject);
@@ -219,6 +279,9 @@ export class Core implements Owner {
   #sessionOf(answer: Token): Session {
     if (this.#closed) throw this.#closed;
     const token = checked(answer);
+    this.#answers += 1;
+    this.#mayBeSignedOut = false;
+    this.status.setTokenFailure(undefined);
     if (token !== this.#refusedToken) this.#refusedToken = undefined;
     const user = userOf(token);
     const previous = this.#current;
@@ -230,13 +293,12 @@ export class Core implements Owner {
     this.#current = { user, session: new Session(this, token) };
     if (previous) {
       previous.session.end(userChanged());
+      this.status.setRefused(false);
       this.announce({ kind: "credentials" });
     }
     return this.#current.session;
   }
 }
-
-const userChanged = () => new CallError("user-changed", "the user has signed in or out");
 
 function noToken(cause: unknown): never {
   throw new CallError("unauthenticated", `cannot get a token: ${String(cause)}`, { cause });

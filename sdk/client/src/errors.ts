@@ -27,6 +27,8 @@ export class CallError extends Error {
   readonly mayHaveTakenEffect: boolean = false;
   /** @internal The least pause before the next attempt. Absent if one is useless. */
   readonly retryAfterMs?: number;
+  /** @internal The call has no outcome yet, so the application can send it again later. */
+  readonly isTransient?: boolean;
 
   constructor(code: string, detail: string, members: Partial<CallError> = {}) {
     const advice = members.hint ? `; ${members.hint}` : "";
@@ -47,7 +49,15 @@ export function toCallError(cause: unknown): CallError {
 }
 
 export function unreachable(detail: string, mayHaveTakenEffect = false): CallError {
-  return new CallError("unreachable", detail, { mayHaveTakenEffect, retryAfterMs: 0 });
+  return new CallError("unreachable", detail, {
+    mayHaveTakenEffect,
+    retryAfterMs: 0,
+    isTransient: true,
+  });
+}
+
+export function userChanged(): CallError {
+  return new CallError("user-changed", "the user has signed in or out");
 }
 
 export function problemError(problem: Problem, message: Message = {}): CallError {
@@ -62,6 +72,7 @@ export function problemError(problem: Problem, message: Message = {}): CallError
     backtrace: problem.backtrace,
     mayHaveTakenEffect: outcome !== "not-run" || tookEffect,
     retryAfterMs: TEMPORARY.includes(code) && !replayed ? retry_after_ms : undefined,
+    isTransient: (TEMPORARY.includes(code) || UNCERTAIN.includes(code)) && !replayed,
   });
 }
 

@@ -89,7 +89,7 @@ export class Follower {
     this.#hasChanged = false;
     this.#wasOpen = false;
     const outer = this.#controller.signal;
-    const session = await until(this.#target.core.session(), outer);
+    const session = await this.#target.core.sessionWhenOnline(outer);
     return session.run(outer, (signal) =>
       session.retry(signal, (link) => this.#attempt(link, signal)),
     );

@@ -1,7 +1,10 @@
-// The two requests that do not use the WebSocket.
+// The requests that do not use the WebSocket.
 import { amended, CallError, problemError, unreachable } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import type { Invocation, Message, Problem } from "./protocol.js";
+
+/** A gateway that has not responded after this time counts as unreachable. */
+const PROBE_MS = 5_000;
 
 export interface Endpoint {
   url: string;
@@ -31,6 +34,18 @@ export async function findRefusal(
   } catch {
     return undefined;
   }
+}
+
+/** Whether one of the gateways responds. A proxy without a gateway responds with a status 5xx. */
+export async function isAnyReachable(urls: string[]): Promise<boolean> {
+  const signal = AbortSignal.timeout(PROBE_MS);
+  const probe = async (url: string) => {
+    const response = await fetch(`${url}/api/v1/ws`, { signal });
+    await response.body?.cancel();
+    if (response.status >= 500) throw unreachable(`no gateway has answered at ${url}`);
+    return true;
+  };
+  return Promise.any(urls.map(probe)).catch(() => false);
 }
 
 /** Sends a call that is too large for the WebSocket, and returns the reply in the same form. */

@@ -229,11 +229,14 @@ class Subscription implements LiveValue {
   }
 
   async #join(listener: Listener): Promise<void> {
-    for (let failures = 0; ; failures++) {
+    for (let failures = 0, isReported = false; ; failures++) {
       const error = await this.#target.core.session().then(() => undefined, toCallError);
       if (!this.#listeners.has(listener)) return;
       if (!error) break;
-      if (failures === 0) notify(listener, { error });
+      if (!isReported && error.code !== "unreachable") {
+        isReported = true;
+        notify(listener, { error });
+      }
       if (error.code === "closed") return;
       await sleep(backOffMs(failures));
     }

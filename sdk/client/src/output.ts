@@ -24,7 +24,7 @@ export interface Output {
 interface FinishedCall {
   target: ObjectTarget;
   key: string;
-  session: Promise<Session>;
+  session: Session;
 }
 
 const FINAL = { failed: "the task has failed", cancelled: "the task was cancelled" };
@@ -49,7 +49,9 @@ export async function* resumeOutput(
   options: Pick<CallOptions, "signal"> = {},
 ): AsyncGenerator<Output, void> {
   const target = objectTarget(object);
-  yield* outputOf({ target, key: idempotencyKey, session: target.core.session() }, options.signal);
+  const find = ({ signal }: AbortController) => target.core.sessionWhenOnline(signal);
+  const session = await abortable(options.signal, find).catch(afterStart);
+  yield* outputOf({ target, key: idempotencyKey, session }, options.signal);
 }
 
 export async function startTasks(
@@ -116,7 +118,7 @@ async function read(
     }
   };
 
-  const session = await call.session;
+  const { session } = call;
   await session.run(outer, (signal) =>
     session.retry(signal, ({ socket }) =>
       socket.stream({ output: { ...output, since } }, signal, forward),

@@ -7,13 +7,22 @@
 
 import { useCallback, useEffect, useMemo, useRef, useSyncExternalStore } from "react";
 
-import { methodTarget, objectTarget, onDeployment, onStatus, status } from "./client.js";
+import {
+  methodTarget,
+  objectTarget,
+  onDeployment,
+  onPendingCalls,
+  onStatus,
+  pendingCalls,
+  status,
+} from "./client.js";
 import { connect, type Connection, type ConnectionHandlers } from "./connection.js";
 import { keyOf } from "./core.js";
 import { CallError } from "./errors.js";
 import { subscribeList, type ListData, type ListResult } from "./list.js";
 import { subscribe, subscriptionKey } from "./live.js";
-import type { Status } from "./session.js";
+import type { PendingCall } from "./pending.js";
+import type { Status } from "./status.js";
 import type { Method } from "./types.js";
 
 /** In place of a method or object, it lets a hook do nothing. */
@@ -40,6 +49,7 @@ export interface ConnectionState extends Pick<Connection, "send"> {
 
 const LOADING: Live<never> = { data: undefined, error: undefined, isLoading: true };
 const SKIPPED: Live<never> = { ...LOADING, isLoading: false };
+const NO_CALLS: readonly PendingCall[] = [];
 
 /**
  * The state that `start` reports while the component is mounted. For other `keys` it begins again,
@@ -173,5 +183,15 @@ export function useStatus(client: object): Status {
     listen,
     () => status(client),
     () => "idle",
+  );
+}
+
+/** The writing calls of a client that have not ended, oldest first. */
+export function usePendingCalls(client: object): readonly PendingCall[] {
+  const listen = useCallback((onChange: () => void) => onPendingCalls(client, onChange), [client]);
+  return useSyncExternalStore(
+    listen,
+    () => pendingCalls(client),
+    () => NO_CALLS,
   );
 }

@@ -12,6 +12,7 @@ import { amended, CallError, toCallError, unreachable } from "./errors.js";
 import { findRefusal, type Endpoint } from "./http.js";
 import type { ClassDescription } from "./protocol.js";
 import { handshake, Socket, type Ending } from "./socket.js";
+import type { StatusTracker } from "./status.js";
 import { Throttle } from "./throttle.js";
 import { isOfVisitor, renewalInMs } from "./token.js";
 import {
@@ -32,15 +33,12 @@ const PATIENCE_MS_MAX = 40_000;
 /** With 64 requests in progress, the gateway would read no pings and tokens. */
 const CALLS_MAX = 48;
 
-/** `idle`: nothing needs a connection. `offline`: it has failed, and the client tries again. */
-export type Status = "idle" | "connecting" | "connected" | "offline";
-
 /** What a session needs of its client. */
 export interface Owner {
+  readonly status: StatusTracker;
   urls(): string[];
   /** Asks the application for its token, and passes that to the session or ends it. */
-  session(): Promise<unknown>;
-  setStatus(status: Status): void;
+  renewToken(): Promise<unknown>;
   /** Lets the application know, when it is next asked, that this token will not do. */
   noteRefusal(token: string): void;
 }
@@ -75,6 +73,10 @@ export class Session {
     this.#token = token;
   }
 
+  get isOfVisitor(): boolean {
+    return isOfVisitor(this.#token);
+  }
+
   /** Runs an operation. Its signal is aborted with `outer`, and at the end of the session. */
   async run<T>(
     outer: AbortSignal | undefined,
@@ -83,16 +85,25 @@ export class Session {
     if (this.#end) throw this.#end;
     const controller = new AbortController();
     const stopListening = onAbort(outer, () => controller.abort(outer?.reason));
-    this.#operations.add(controller);
+    const release = this.hold(controller);
     try {
       const result = await body(controller.signal);
       if (this.#end) throw amended(this.#end, { mayHaveTakenEffect: true });
       return result;
     } finally {
       stopListening();
+      release();
+    }
+  }
+
+  /** Counts as an operation until the returned function is called. The session's end aborts it. */
+  hold(controller: AbortController): () => void {
+    if (this.#end) controller.abort(this.#end);
+    this.#operations.add(controller);
+    return () => {
       this.#operations.delete(controller);
       if (this.#operations.size === 0 && !this.#link && !this.#end) this.#stopDialing();
-    }
+    };
   }
 
   /** Repeats an attempt, each time with an open socket, while its failure is temporary. */
@@ -155,14 +166,14 @@ export class Session {
   #stopDialing(): void {
     this.#dialing?.controller.abort();
     this.#dialing = undefined;
-    this.#owner.setStatus("idle");
+    this.#owner.status.setConnection("idle");
   }
 
   /** Tries the URLs in turn, until a gateway accepts the token or refuses it. */
   async #connect(signal: AbortSignal): Promise<Link> {
     const urls = this.#owner.urls();
     for (let refusals = 0; ;) {
-      this.#owner.setStatus(this.#failures === 0 ? "connecting" : "offline");
+      this.#owner.status.setConnection(this.#failures === 0 ? "connecting" : "offline");
       if (this.#failures > 0) {
         await sleep(backOffMs(Math.floor(this.#failures / urls.length)), signal);
         await until(this.#askForToken(), signal);
@@ -180,7 +191,12 @@ export class Session {
           this.#owner.noteRefusal(endpoint.token);
           await until(this.#askForToken(), signal);
         }
-        if (code !== "unreachable" && (endpoint.token === this.#token || refusals > 2)) throw error;
+        // The last socket was dead and not slow, so the next one needs no more time for a ping.
+        if (code === "unreachable") this.#patienceMs = PATIENCE_MS_MIN;
+        else if (endpoint.token === this.#token || refusals > 2) {
+          if (code === "unauthenticated") this.#owner.status.setRefused(true);
+          throw error;
+        }
       }
     }
   }
@@ -218,7 +234,7 @@ export class Session {
     this.#failures = 0;
     void this.#synchronize(link, { ping: true });
     this.useToken(this.#token);
-    this.#owner.setStatus("connected");
+    this.#owner.status.setConnection("connected");
     return link;
   }
 
@@ -231,7 +247,9 @@ export class Session {
       this.#failures += 1;
       this.#urlIndex += 1;
     }
-    this.#owner.setStatus(ending !== "unused" && this.#operations.size > 0 ? "offline" : "idle");
+    this.#owner.status.setConnection(
+      ending !== "unused" && this.#operations.size > 0 ? "offline" : "idle",
+    );
   }
 
   /** Sends a request whose reply has the gateway's time, and plans the renewal by that clock. */
@@ -256,6 +274,6 @@ export class Session {
 
   /** While the application cannot get a token, the last one serves until a gateway refuses it. */
   async #askForToken(): Promise<void> {
-    await this.#owner.session().catch(() => {});
+    await this.#owner.renewToken().catch(() => {});
   }
 }

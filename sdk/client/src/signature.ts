@@ -30,7 +30,7 @@ function letters(name: string): string {
 
 export async function describe(
   { socket, descriptions }: Link,
-  { address, method }: MethodTarget,
+  { core, address, method }: MethodTarget,
   wanted: Wanted,
   signal: AbortSignal,
 ): Promise<Signature> {
@@ -50,10 +50,21 @@ export async function describe(
   }
 
   const described = await until(description, signal);
-  const found =
-    described.methods.find(({ schema }) => schema.name === method) ??
-    described.methods.find(({ schema }) => letters(schema.name) === letters(method));
-  return { version: described.version, method: found };
+  core.descriptions.set(address.class, described);
+  return { version: described.version, method: findMethod(described, method) };
+}
+
+/** Whether the last description of the class says that a method is read-only. */
+export function isKnownAsReadonly({ core, address, method }: MethodTarget): boolean {
+  const described = core.descriptions.get(address.class);
+  return described !== undefined && findMethod(described, method)?.readonly === true;
+}
+
+function findMethod({ methods }: ClassDescription, name: string): MethodDescription | undefined {
+  return (
+    methods.find(({ schema }) => schema.name === name) ??
+    methods.find(({ schema }) => letters(schema.name) === letters(name))
+  );
 }
 
 /** Converts the arguments. Only by fresh types are any of them rejected or left out. */

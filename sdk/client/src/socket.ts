@@ -85,6 +85,7 @@ export class Socket {
   #silentTicks = 0;
   #idleTicks = 0;
   #isClosed = false;
+  readonly #onLoss = (): void => this.close("lost");
 
   constructor(socket: WebSocket, tickMs: number, owner: SocketOwner) {
     this.#socket = socket;
@@ -92,7 +93,9 @@ export class Socket {
     this.#ticks = setInterval(() => this.#tick(), tickMs);
     keepAlive(this.#ticks, false);
     socket.addEventListener("message", ({ data }) => this.#receive(data));
-    socket.addEventListener("close", () => this.close("lost"));
+    socket.addEventListener("close", this.#onLoss);
+    // A browser knows at once that its network has gone, but can leave the socket open.
+    globalThis.addEventListener?.("offline", this.#onLoss);
   }
 
   get isClosed(): boolean {
@@ -117,10 +120,21 @@ export class Socket {
     );
   }
 
+  /**
+   * Passes an error of the gateway to `receive`. If the gateway has refused the token, the error
+   * becomes temporary and the socket closes: only the refusal of the next handshake is final.
+   */
+  deliver(error: CallError, receive: (error: CallError) => void): void {
+    if (error.code !== "unauthenticated" || !this.#owner.onRefusal()) return receive(error);
+    receive(amended(error, { retryAfterMs: 0 }));
+    this.close("lost");
+  }
+
   close(ending: Ending): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     clearInterval(this.#ticks);
+    globalThis.removeEventListener?.("offline", this.#onLoss);
     this.#socket.close();
     this.#owner.onClose(ending);
     for (const receive of this.#receivers.values()) {
@@ -186,12 +200,8 @@ export class Socket {
 
     const receive = this.#receivers.get(message.id);
     const error = message.error && problemError(message.error, message);
-    if (error?.code !== "unauthenticated" || !this.#owner.onRefusal()) {
-      return receive?.(error ?? message);
-    }
-    // The next handshake has a new token. Only its refusal is final.
-    receive?.(amended(error, { retryAfterMs: 0 }));
-    this.close("lost");
+    if (error) this.deliver(error, (it) => receive?.(it));
+    else receive?.(message);
   }
 
   /** Counts ticks and not time, because browsers suspend the timers of hidden pages. */

@@ -23,7 +23,7 @@ export class Throttle {
   async run<T>(isRetry: boolean, attempt: () => Promise<T>): Promise<T> {
     if (!this.#admits(isRetry)) {
       const detail = "the client has held the call back, because the server is overloaded";
-      throw new CallError("overloaded", detail, { retryAfterMs: 0 });
+      throw new CallError("overloaded", detail, { retryAfterMs: 0, isTransient: true });
     }
 
     let isRejected = false;

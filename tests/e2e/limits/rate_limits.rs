@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use oprc_tests::grpc::{Grpc, call as grpc_call};
-use oprc_tests::{
-    Class, Http, Kind, Metrics, Reply, Server, embedded, eventually, guests, run, unique,
-};
+use oprc_tests::metrics::Metrics;
+use oprc_tests::{Class, Http, Kind, Reply, Server, embedded, eventually, guests, run, unique};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 use tonic_types::StatusExt as _;

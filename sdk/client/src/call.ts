@@ -2,8 +2,8 @@
 // when the live values of its client have its writes.
 //
 // The attempts within one timeout are a round. An ordinary call has one round. A call that is kept
-// (`keepFailedCalls`) waits after a failed round for the next one, as pending.ts describes. It holds
-// its position meanwhile, so that no later call of its object overtakes it.
+// (`keepFailedCalls`) waits after a failed round for the next one, as pending.ts describes. It
+// holds its position meanwhile, so that no later call of its object overtakes it.
 import { keyOf, type MethodTarget } from "./core.js";
 import { amended, CallError, problemError, toCallError, userChanged } from "./errors.js";
 import { post } from "./http.js";
@@ -128,8 +128,11 @@ export class Call {
     const question = this.#question;
     this.#question = undefined;
     this.#lastFailure = undefined;
-    // A call that cannot have run may wait for any time, because it takes a key with a new time.
-    if (!this.#mayHaveRun) this.#chooseKey((endMs) => `until-${endMs}-${randomKey()}`);
+    // A call that cannot have run may wait for any time, because it can take a key with a new time.
+    const isKeyInUse = this.#prepared !== undefined && Date.now() <= this.#keyEndMs;
+    if (!isKeyInUse && !this.#mayHaveRun) {
+      this.#chooseKey((endMs) => `until-${endMs}-${randomKey()}`);
+    }
 
     return this.#withTimeout(controller.signal, async (limit) => {
       const session = await this.target.core.sessionWhenOnline(limit, question);

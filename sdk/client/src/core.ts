@@ -83,7 +83,7 @@ interface Question {
 export class Core implements Owner {
   readonly options: ClientOptions;
   readonly pending: PendingCalls = new PendingCalls();
-  readonly status: StatusTracker = new StatusTracker(() => this.pending.retryAll());
+  readonly status: StatusTracker = new StatusTracker(() => this.#onOutageChange());
   readonly changeListeners: Set<(change: Change) => void> = new Set();
   readonly deploymentListeners: Set<(className: string) => void> = new Set();
   readonly liveValues: Set<LiveValue> = new Set();
@@ -132,7 +132,8 @@ export class Core implements Owner {
    * with `unreachable` while no gateway responds, and otherwise with `unauthenticated`.
    */
   session(): Promise<Session> {
-    return this.#askOnce().catch((error) => this.#explain(error));
+    const answers = this.#answers;
+    return this.#askOnce().catch((error) => this.#explain(error, answers));
   }
 
   /** Like `session`, but asks again while the client is offline. */
@@ -161,7 +162,7 @@ export class Core implements Owner {
     } catch (error) {
       // Some libraries throw when no user is signed in, but all of them throw while offline.
       if (answers === this.#answers) this.#mayBeSignedOut = true;
-      await this.#explain(error);
+      await this.#explain(error, answers);
     } finally {
       this.announce({ kind: "credentials" });
     }
@@ -210,16 +211,24 @@ export class Core implements Owner {
     this.announce({ kind: "credentials" });
   }
 
+  #onOutageChange(): void {
+    this.pending.retryAll();
+    // A handshake with the last token can overtake the check for a sign-out.
+    if (this.#mayBeSignedOut && this.status.current === "connected") this.session().catch(() => {});
+  }
+
   /** Concurrent callers share one question. */
   #askOnce(): Promise<Session> {
     return this.#question?.isOpen ? this.#question.session : this.#ask();
   }
 
-  /** Throws the failure of a question, after finding out whether the network is its cause. */
-  async #explain(thrown: unknown): Promise<never> {
+  /**
+   * Throws the failure of a question, after finding out whether the network is its cause. `answers`
+   * is the value of `#answers` before the question.
+   */
+  async #explain(thrown: unknown, answers: number): Promise<never> {
     const error = toCallError(thrown);
     if (error.code !== "unauthenticated") throw error;
-    const answers = this.#answers;
     this.#probe ??= isAnyReachable(this.urls()).finally(() => (this.#probe = undefined));
     const isOnline = await this.#probe;
     if (this.#closed) throw this.#closed;

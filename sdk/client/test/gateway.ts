@@ -1,7 +1,7 @@
 // A gateway whose replies a test writes, for orders of events that a real one rarely shows.
 // tests/sdks/typescript/declared/test/client.ts uses a real one.
 import { once } from "node:events";
-import { createServer } from "node:http";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -46,19 +46,37 @@ export async function eventually<T>(read: () => T): Promise<NonNullable<T>> {
   throw new Error(`it never became true: ${read}`);
 }
 
+function tokenOf({ headers }: IncomingMessage): string | undefined {
+  const ofSocket = headers["sec-websocket-protocol"]?.split("oprc.bearer.")[1];
+  return ofSocket ?? headers.authorization?.replace("Bearer ", "");
+}
+
+/** A JWT without a signature. Those with the same `sub` belong to one user. */
+export function jwt(sub: string, serial = 0): string {
+  return `e30.${Buffer.from(JSON.stringify({ sub, serial })).toString("base64url")}.`;
+}
+
 export class Gateway {
   url = "";
   description = { version: 1, methods: [described("post"), described("view")] };
   /** The messages that the test has not taken yet. */
   readonly inbox: Received[] = [];
   isFrozen = false;
+  /** The tokens for which handshakes and HTTP calls get status 401. */
+  readonly refusedTokens = new Set<string | undefined>();
+  /** The token and the idempotency key of each call over HTTP. */
+  readonly posts: { token?: string; key: unknown }[] = [];
+  #isDown = false;
+  #sockets?: WebSocketServer;
 
   static async start(test: TestContext): Promise<Gateway> {
     const gateway = new Gateway();
-    const server = createServer((_, response) => response.writeHead(400).end());
-    const sockets = new WebSocketServer({ server }).on("connection", (socket, { headers }) => {
-      const token = headers["sec-websocket-protocol"]?.split("oprc.bearer.")[1];
-      socket.on("message", (text) => gateway.#receive(socket, String(text), token));
+    const server = createServer((request, response) => gateway.#respond(request, response));
+    const verifyClient = ({ req }: { req: IncomingMessage }) =>
+      !gateway.#isDown && !gateway.refusedTokens.has(tokenOf(req));
+    const sockets = new WebSocketServer({ server, verifyClient });
+    gateway.#sockets = sockets.on("connection", (socket, request) => {
+      socket.on("message", (text) => gateway.#receive(socket, String(text), tokenOf(request)));
     });
     test.after(() => {
       for (const socket of sockets.clients) socket.terminate();
@@ -79,6 +97,23 @@ export class Gateway {
 
   has(kind: string): boolean {
     return this.inbox.some(({ message }) => kind in message);
+  }
+
+  /** While it is down, it has no sockets, and a proxy seems to respond in its place. */
+  setDown(isDown: boolean): void {
+    this.#isDown = isDown;
+    if (isDown) for (const socket of this.#sockets!.clients) socket.terminate();
+  }
+
+  #respond(request: IncomingMessage, response: ServerResponse): void {
+    const token = tokenOf(request);
+    const isCall = request.method === "POST";
+    if (isCall) this.posts.push({ token, key: request.headers["idempotency-key"] });
+    request.resume().on("end", () => {
+      if (this.#isDown) response.writeHead(502).end();
+      else if (!this.refusedTokens.has(token)) response.writeHead(isCall ? 204 : 400).end();
+      else response.writeHead(401).end('{"code":"unauthenticated","detail":"expired"}');
+    });
   }
 
   #receive(socket: WebSocket, text: string, token?: string): void {

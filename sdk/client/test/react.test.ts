@@ -7,7 +7,7 @@ import { createRoot } from "react-dom/client";
 import { renderToString } from "react-dom/server";
 
 import { createClient } from "../src/index.js";
-import { useConnection, useLive, useStatus } from "../src/react.js";
+import { useConnection, useLive, usePendingCalls, useStatus } from "../src/react.js";
 import { eventually, setUp, type Room } from "./gateway.js";
 
 Object.assign(globalThis, { window: new Window() });
@@ -67,12 +67,38 @@ test("useConnection has one connection, and an effect can send at once", async (
   await page.shows("false connected");
 });
 
+test("usePendingCalls shows a call while it runs and after it has failed", async (t) => {
+  const { gateway, app, answer } = await setUp(t, { keepFailedCalls: true });
+  let retry: (() => void) | undefined;
+  function Page() {
+    const calls = usePendingCalls(app);
+    retry = calls[0]?.retry;
+    return calls.map(({ method, error }) => `${method} ${error?.code ?? "runs"}`).join() || "saved";
+  }
+
+  const page = mount(t, Page, {});
+  await page.shows("saved");
+  const call = app.Room("a").post("x");
+  await page.shows("post runs");
+  (await gateway.next("call")).fail("internal");
+  await page.shows("post internal");
+  retry!();
+  await page.shows("post runs");
+  await answer(call);
+  await page.shows("saved");
+});
+
 test("a server renders without a URL or a token", (t) => {
   const token = t.mock.fn(() => "ann");
   const app = createClient<{ Room: typeof Room }>({ token });
   const room = app.Room("a");
   const Page = () =>
-    `${useLive(room.view).isLoading} ${useConnection(room).isOpen} ${useStatus(app)}`;
-  assert.equal(renderToString(createElement(Page)), "true false idle");
+    [
+      useLive(room.view).isLoading,
+      useConnection(room).isOpen,
+      useStatus(app),
+      usePendingCalls(app).length,
+    ].join(" ");
+  assert.equal(renderToString(createElement(Page)), "true false idle 0");
   assert.equal(token.mock.callCount(), 0);
 });

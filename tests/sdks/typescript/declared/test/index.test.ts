@@ -18,6 +18,8 @@ import {
 import "./client";
 // oxlint-disable-next-line import/no-unassigned-import -- so do these
 import "./specimen";
+// oxlint-disable-next-line import/no-unassigned-import -- and these
+import "./unsaved";
 
 vi.setConfig({ testTimeout: 60_000 });
 

@@ -72,3 +72,24 @@ class ClientTest(unittest.TestCase):
             failure = self.failure({"code": "function-error", "error": error}, 422)
             copy = pickle.loads(pickle.dumps(failure))
             self.assertEqual((type(copy), copy.error), expected)
+
+    def test_only_the_error_of_the_method_ends_the_doubt_about_an_earlier_attempt(self):
+        for code, is_unknown in [("unauthenticated", True), ("function-error", False)]:
+            refusal = addinfourl(io.BytesIO(json.dumps({"code": code}).encode()), {}, "", 400)
+            with (
+                mock.patch("urllib.request.urlopen", side_effect=[ConnectionResetError, refusal]),
+                self.assertRaises(CallError) as raised,
+            ):
+                BOARD.reset()
+            failure = raised.exception
+            self.assertEqual((failure.code, failure.may_have_taken_effect), (code, is_unknown))
+
+    def test_each_call_has_the_current_token(self):
+        tokens = iter(["first", "renewed"])
+        board = EveryTypeClient("http://127.0.0.1:1", api_key=lambda: next(tokens)).object("a")
+        responses = [addinfourl(io.BytesIO(), {}, "", 204) for _ in range(2)]
+        with mock.patch("urllib.request.urlopen", side_effect=responses) as urlopen:
+            board.reset()
+            board.reset()
+        sent = [call.args[0].get_header("Authorization") for call in urlopen.call_args_list]
+        self.assertEqual(sent, ["Bearer first", "Bearer renewed"])

@@ -371,6 +371,18 @@ async fn function_that_may_have_run_is_not_repeated() {
 }
 
 #[tokio::test]
+async fn only_the_error_of_the_method_ends_the_doubt_about_an_earlier_attempt() {
+    for (problem, is_unknown) in [
+        (r#"{ "code": "unauthenticated" }"#, true),
+        (r#"{ "code": "function-error" }"#, false),
+    ] {
+        let (client, _) = serve(vec![UNAVAILABLE, (StatusCode::BAD_REQUEST, problem)]).await;
+        let error = client.object("alice").reset().await.unwrap_err();
+        assert_eq!(error.may_have_taken_effect, is_unknown, "{error:?}");
+    }
+}
+
+#[tokio::test]
 async fn error_of_the_method_has_its_type() {
     let problem = r#"{ "code": "function-error", "detail": "no paint", "error": { "code": 7, "note": 0.5 } }"#;
     let (client, _) = serve(vec![(StatusCode::UNPROCESSABLE_ENTITY, problem)]).await;

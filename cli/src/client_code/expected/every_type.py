@@ -254,11 +254,14 @@ class SetPictureFailure(CallError):
 class EveryTypeClient:
     """A client of one cluster. Threads can share it."""
 
-    def __init__(self, url: str, *, api_key: str | None = None, timeout: float = 10.0) -> None:
+    def __init__(
+        self, url: str, *, api_key: str | Callable[[], str] | None = None, timeout: float = 10.0
+    ) -> None:
         """`url` can be several URLs with commas between them.
 
         The client stays with a server until that fails or says that another host leads, and then
         takes the next one. `timeout` is the time for a call with all its retries, in seconds.
+        `api_key` is an API key or a JWT, or a function that returns the current one for each call.
         """
         self._urls = [one.strip().rstrip("/") for one in url.split(",")]
         self._current = 0
@@ -393,6 +396,8 @@ class EveryType:
             "Content-Type": "application/json",
             "Idempotency-Key": self._idempotency_key or temporary_key,
         }
+        source = self._client._api_key
+        api_key = source() if callable(source) else source
         is_repeatable = readonly or self._target != "functions"
         end = time.monotonic() + self._timeout
         pause = 0.1
@@ -404,8 +409,8 @@ class EveryType:
             server = self._client._current
             url = f"{self._client._urls[server]}/api/v1/{path}"
             request = urllib.request.Request(url, body, headers, method=verb)
-            if self._client._api_key is not None:
-                request.add_unredirected_header("Authorization", f"Bearer {self._client._api_key}")
+            if api_key is not None:
+                request.add_unredirected_header("Authorization", f"Bearer {api_key}")
             try:
                 with self._client._throttle.attempt(is_retry):
                     value, is_led_elsewhere = _send(request, left + 1)
@@ -413,16 +418,16 @@ class EveryType:
                     self._client._pass_over(server)
                 return value
             except CallError as failure:
+                # The method's own error is the outcome of all attempts. A refusal, such as that of
+                # an expired token, says nothing about earlier attempts.
+                failure.may_have_taken_effect |= is_uncertain and failure.code != "function-error"
+                is_uncertain = failure.may_have_taken_effect
                 is_temporary = headers["Idempotency-Key"] == temporary_key
-                if failure.code == "key-expired" and is_temporary:
-                    failure.may_have_taken_effect |= is_uncertain
-                    if not failure.may_have_taken_effect:  # this machine's clock is behind
-                        headers["Idempotency-Key"] = str(uuid.uuid4())
-                        continue
+                if failure.code == "key-expired" and is_temporary and not is_uncertain:
+                    headers["Idempotency-Key"] = str(uuid.uuid4())  # this machine's clock is behind
+                    continue
                 if failure._can_retry:
                     self._client._pass_over(server)
-                    failure.may_have_taken_effect |= is_uncertain
-                is_uncertain = failure.may_have_taken_effect
                 wait = max(pause * random.uniform(0.5, 1), failure._retry_after)
                 is_safe = is_repeatable or not is_uncertain
                 if not (failure._can_retry and is_safe and time.monotonic() + wait < end):

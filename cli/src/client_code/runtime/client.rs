@@ -413,17 +413,16 @@ impl MyClass {
                 }
                 Err(failure) => failure,
             };
-            if failure.code == "key-expired" && *key == temporary_key {
-                failure.may_have_taken_effect |= is_uncertain;
-                if !failure.may_have_taken_effect {
-                    key = &random_key; // this machine's clock is behind
-                    continue;
-                }
+            // The method's own error is the outcome of all attempts. A refusal, such as that of an
+            // expired token, says nothing about earlier attempts.
+            failure.may_have_taken_effect |= is_uncertain && failure.code != "function-error";
+            is_uncertain = failure.may_have_taken_effect;
+            if failure.code == "key-expired" && *key == temporary_key && !is_uncertain {
+                key = &random_key; // this machine's clock is behind
+                continue;
             }
             let Some(retry_after) = failure.retry_after else { return Err(failure) };
             self.client.pass_over(server);
-            failure.may_have_taken_effect |= is_uncertain;
-            is_uncertain = failure.may_have_taken_effect;
             let wait = retry_after.max(pause.mul_f64(0.5 + (random() % 500) as f64 / 1000.0));
             let is_safe = self.is_object || is_readonly || !is_uncertain;
             if !is_safe || Instant::now() + wait >= end {

@@ -1,5 +1,7 @@
 // Requests to the public REST interface, and its event streams.
 
+import { consoleHint } from "./hints.js";
+
 const KEY = "oprc-key";
 /** Pause before a lost gateway or event stream is tried again. */
 const RECONNECT_MS = 1000;
@@ -17,6 +19,7 @@ export class ApiError extends Error {
     super(problem.detail ?? problem.title ?? `The gateway answered with status ${status}.`);
     this.status = status;
     this.problem = problem;
+    this.hint = consoleHint(problem);
     this.headers = headers;
   }
 }
@@ -37,7 +40,7 @@ export class UnreadableFile extends Error {
 
 /**
  * Gets the event `lost` when a request gets no response, and `found` when the gateway is ready
- * again.
+ * again. Gets `rejected`, with the token and the error, when the gateway responds with status 401.
  */
 export const connection = new EventTarget();
 let isLost = false;
@@ -128,7 +131,8 @@ const lost = (signal) => (error) => {
 async function open(method, url, { body, headers, signal }) {
   // Under `oprc dev`, other pages without a token are visitors.
   const all = { ...headers, "oprc-console": "1" };
-  if (key.get()) all.authorization = `Bearer ${key.get()}`;
+  const token = key.get();
+  if (token) all.authorization = `Bearer ${token}`;
   const isJson = body !== undefined && !(body instanceof FormData);
   if (isJson) all["content-type"] = "application/json";
   const request = new Request(url, {
@@ -147,7 +151,11 @@ async function open(method, url, { body, headers, signal }) {
   } catch {
     // a proxy between browser and gateway answered
   }
-  throw new ApiError(response.status, problem, response.headers);
+  const error = new ApiError(response.status, problem, response.headers);
+  if (error.status === 401) {
+    connection.dispatchEvent(new CustomEvent("rejected", { detail: { token, error } }));
+  }
+  throw error;
 }
 
 /** Reads a JSON document. */

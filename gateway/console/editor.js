@@ -1,34 +1,25 @@
 // Edits the value of one field, with inputs for its declared type or as JSON.
 
-import { parse, path, send } from "./api.js";
-import { button, failure, h } from "./dom.js";
+import { button, exclusively, failure, h } from "./dom.js";
+import { readField } from "./field-pages.js";
 import { InvalidInput, emptyInput, filledInput, jsonInput } from "./form.js";
+import { ChangedMeanwhile, ObjectGone, submitOnce, writeObject } from "./write.js";
 
 /** A value with more characters of JSON would have too many inputs. */
 const FORM_CHARS_MAX = 4000;
 
 /**
- * Reads fields of the object with the path `names`: `{items, next, tag}`. The ETag `tag` is null if
- * the object does not exist.
+ * Writes a field, if the object still has the ETag `tag`, or does not exist for null. The field
+ * expires at `expires`, if that is given. With `force`, the value need not fit the declared state.
  */
-export async function readFields(names, query, signal) {
-  try {
-    const response = await send("GET", path([...names, "fields"], query), { signal });
-    return { ...parse(await response.text()), tag: response.headers.get("etag") };
-  } catch (error) {
-    if (error.status !== 404) throw error;
-    return { items: [], next: null, tag: null };
-  }
-}
-
-/**
- * Writes a field, if the object still has the ETag `tag`, or does not exist for null. With `force`,
- * the value need not fit the declared state.
- */
-export function writeField(names, key, value, { tag, force }) {
-  const headers = tag ? { "if-match": tag } : { "if-none-match": "*" };
-  const url = path(names, { force: force || null });
-  return send("PATCH", url, { body: { fields: { [key]: value } }, headers });
+export function writeField(state, names, key, value, { tag, expires, force }) {
+  // A new object must name the state version of its values.
+  const version = !tag && state.version > 1 && { "$state-version": state.version };
+  const body = {
+    fields: { ...version, [key]: value },
+    expires_at_ms: expires && { [key]: expires },
+  };
+  return writeObject("PATCH", names, { tag, body, query: { force: force || null } });
 }
 
 /**
@@ -78,22 +69,23 @@ export function editor(input, save, cancel) {
   const result = h("div");
   const attempt = async (force) => {
     try {
-      await save(input.read(), force);
+      const value = input.read();
       result.replaceChildren();
+      await save(value, force);
     } catch (error) {
       if (error instanceof InvalidInput) return;
-      const insist = button("Save anyway", () => attempt(true), { class: "danger" });
+      const insist = button("Save anyway", () => exclusively(submit, () => attempt(true)), {
+        class: "danger",
+      });
       result.replaceChildren(failure(error), ...(canBeForced(error) ? [insist] : []));
     }
   };
-  const onsubmit = (event) => {
-    event.preventDefault();
-    attempt(false);
-  };
+  const submit = h("button", { class: "primary" }, "Save");
+  const onsubmit = submitOnce(() => attempt(false));
   const buttons = h(
     "div",
     { class: "row" },
-    h("button", { class: "primary" }, "Save"),
+    submit,
     cancel && h("button", { type: "button", onclick: cancel }, "Cancel"),
   );
   return h("form", { onsubmit }, input.element, buttons, result);
@@ -108,25 +100,35 @@ export const changedMeanwhile = (current, cause) =>
     cause,
   });
 
-/** Edits a field in a dialog. Returns `{value, version}` if the user has saved, or else null. */
+/**
+ * Edits a field of an existing object in a dialog. Returns `{value, version}` if the user has
+ * saved, or else null. Throws `ObjectGone` if the object has been deleted.
+ */
 export async function editInDialog(state, names, key, signal) {
-  const read = async () => {
-    const { items, tag } = await readFields(names, { prefix: key, limit: 1 }, signal);
-    return { tag, value: items.find((item) => item.key === key)?.value };
-  };
-  let stored = await read();
+  let stored = await readField(names, key, signal);
+  if (!stored.tag) throw new ObjectGone();
   let saved = null;
-  const save = async (value, force) => {
+  let gone = null;
+  let saving = null;
+  const write = async (value, force) => {
     try {
-      const response = await writeField(names, key, value, { tag: stored.tag, force });
+      const response = await writeField(state, names, key, value, { ...stored, force });
       saved = { value, version: (await response.json()).version };
-      dialog.close();
     } catch (error) {
-      if (error.status !== 412) throw error;
-      stored = await read();
+      if (!(error instanceof ChangedMeanwhile)) throw error;
+      stored = await readField(names, key, signal);
+      if (!stored.tag) throw new ObjectGone();
       const current = JSON.stringify(stored.value)?.slice(0, 200) ?? "no value";
       throw changedMeanwhile(`The field has ${current} now.`, error);
     }
+  };
+  const save = async (value, force) => {
+    saving = write(value, force).catch((error) => {
+      if (!(error instanceof ObjectGone)) throw error;
+      gone = error;
+    });
+    await saving.finally(() => (saving = null));
+    dialog.close();
   };
 
   const title = `Edit ${names.at(-1)}`;
@@ -137,5 +139,7 @@ export async function editInDialog(state, names, key, signal) {
   signal.addEventListener("abort", () => dialog.close());
   await new Promise((resolve) => dialog.addEventListener("close", resolve));
   dialog.remove();
+  await saving; // closing the dialog does not stop a write
+  if (gone) throw gone;
   return saved;
 }

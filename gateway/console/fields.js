@@ -1,79 +1,77 @@
 // The fields of an object, with an editor for each.
 
-import { badge, block, button, confirmed, field, h, json, sequential } from "./dom.js";
 import {
-  changedMeanwhile,
-  editor,
-  fieldInput,
-  focusInput,
-  readFields,
-  writeField,
-} from "./editor.js";
-import { typeName } from "./schema.js";
+  badge,
+  block,
+  button,
+  confirmed,
+  field,
+  h,
+  json,
+  notify,
+  sequential,
+  time,
+} from "./dom.js";
+import { changedMeanwhile, editor, fieldInput, focusInput, writeField } from "./editor.js";
+import { FieldPager, fieldOf, readField } from "./field-pages.js";
+import { may, missingScope } from "./permissions.js";
+import { DeclaredState, typeName } from "./schema.js";
+import { ChangedMeanwhile, ObjectGone } from "./write.js";
 
-/** Fields that the page shows. */
-const FIELDS_MAX = 1000;
+/** Fields that one page of the search for undeclared fields examines. */
+const PAGE_FIELDS = 1000;
+/** Entries on one page of a collection. */
+const PAGE_ENTRIES = 25;
 
-/** Shows and edits the fields of the object with this path. */
+/** Shows and edits the fields of the object with this path. `document` describes its class. */
 export class FieldTable {
   /** The object's ETag when it was read last; null if it does not exist. */
   tag = null;
   /** What the class declares. */
   state;
+  canWrite;
   element;
   version = h("p");
-  #names;
-  #signal;
-  #list = h("ul", { class: "fields" });
-  #note = h("p", { class: "empty" });
-  /** By key. */
-  #rows = new Map();
+  names;
+  signal;
+  #hasExisted = false;
+  /** The list of the fields outside of collections, and then a list for each collection. */
+  #lists;
 
-  constructor(state, names, signal) {
-    this.state = state;
-    this.#names = names;
-    this.#signal = signal;
-    this.element = h("div", {}, this.#list, this.#note, this.#newField());
+  constructor(document, names, signal) {
+    this.state = new DeclaredState(document);
+    this.canWrite = may(document, "write");
+    this.names = names;
+    this.signal = signal;
+    this.#lists = [undefined, ...this.state.collections].map((name) => fieldList(this, name));
+    this.element = h(
+      "div",
+      {},
+      this.#lists.map(({ element }) => element),
+      this.canWrite ? this.#newField() : missingScope(document, "write", "change the object"),
+    );
   }
 
   /** Reads the fields again. Open editors stay as they are. */
   refresh = sequential(() => this.#refresh());
 
   async #refresh() {
-    const { items, next, tag } = await readFields(this.#names, { limit: FIELDS_MAX }, this.#signal);
+    const [tag] = await Promise.all(this.#lists.map((list) => list.refresh()));
     this.tag = tag;
-    // The declared fields come first, also those without a value. Beyond the first fields, that is
-    // not known.
-    const values = new Map(next ? [] : this.state.keys.map((key) => [key, undefined]));
-    for (const { key, value } of items) values.set(key, value);
-    const rows = [...values].map(([key, value]) => {
-      const row = this.#rows.get(key) ?? fieldRow(this, key);
-      row.show(value);
-      return [key, row];
-    });
-    const earlier = this.#rows;
-    this.#rows = new Map(rows);
-    // a row that stays is not moved: its editor would lose the focus
-    for (const [key, { element }] of earlier) if (!this.#rows.has(key)) element.remove();
-    rows.forEach(
-      ([key, { element }], at) =>
-        earlier.has(key) || this.#list.insertBefore(element, this.#list.children[at] ?? null),
-    );
-    const missing = "This object has no state yet. Its first committed write creates it.";
+    this.#hasExisted ||= tag !== null;
+    const missing = this.#hasExisted
+      ? "This object no longer exists. A new write creates it again."
+      : "This object has no state yet. Its first committed write creates it.";
     this.version.textContent = tag ? `Version ${tag.match(/(?<=\.)\d+/)}` : missing;
-    this.#note.textContent = next
-      ? `These are the first ${FIELDS_MAX} fields.`
-      : rows.length
-        ? ""
-        : "No fields";
   }
 
   /** See `writeField`. */
   async write(key, value, options) {
     try {
-      await writeField(this.#names, key, value, options);
+      await writeField(this.state, this.names, key, value, options);
     } finally {
-      await this.refresh();
+      // The failure of this read must not hide the outcome of the write.
+      await this.refresh().catch(() => {});
     }
   }
 
@@ -91,9 +89,20 @@ export class FieldTable {
     key.addEventListener("input", () => this.state.schemaOf(key.value) === value.schema || reset());
     reset();
 
+    // Whether the object existed when the user opened the form.
+    let existed = false;
+    const ontoggle = () => (existed = this.tag !== null);
     const save = async (entered, force) => {
-      if (this.#rows.has(key.value)) throw new Error("This field is in the list above.");
-      await this.write(key.value, entered, { tag: this.tag, force });
+      // The write succeeds only if the object is unchanged since before this read of the field.
+      const { tag } = this;
+      const name = key.value;
+      const stored = await readField(this.names, name, this.signal);
+      if (existed && !(tag && stored.tag)) throw new ObjectGone();
+      if (stored.value !== undefined) {
+        throw new Error(`Not added: ${name} exists already. Edit it to change its value.`);
+      }
+      await this.write(name, entered, { tag, force });
+      notify(`The field ${name} is added.`);
       details.open = false;
       details.firstChild.focus();
       key.value = "";
@@ -101,39 +110,87 @@ export class FieldTable {
     };
     const hint = this.state.collections.map((name) => `${name}/…`).join(", ");
     const input = { element: [field("Key", hint, key), slot], read: () => value.read() };
-    const details = h("details", {}, h("summary", {}, "Add a field"), editor(input, save));
+    const details = h(
+      "details",
+      { ontoggle },
+      h("summary", {}, "Add a field"),
+      editor(input, save),
+    );
     return details;
   }
 }
 
-/** A field with its buttons. `show` changes the displayed value. */
+/**
+ * A page of the entries of a collection. Without a collection, it has all declared fields, and a
+ * page of the undeclared fields. `refresh` returns the object's ETag.
+ */
+function fieldList(table, collection) {
+  const { names, signal, state } = table;
+  const declared = collection ? [] : state.keys;
+  const range = collection
+    ? { prefix: `${collection}/`, limit: PAGE_ENTRIES }
+    : { prefix: "", limit: PAGE_FIELDS };
+  const noun = collection ? `entries of ${collection}` : "undeclared fields";
+  const list = h("ul", { class: "fields" });
+  const empty = h("p", { class: "empty" }, collection ? "No entries" : "No fields");
+  /** By key. */
+  let rows = new Map();
+  const refresh = sequential(async () => {
+    const page = await pager.read();
+    const listed = page.items.map(({ key }) => key);
+    const edited = [...rows.keys()].filter((key) => rows.get(key).isEdited());
+    const own = listed.filter((key) => state.collectionOf(key) === collection);
+    const keys = [...new Set([...declared, ...own, ...edited])];
+    const read = (key) =>
+      page.isComplete || listed.includes(key) ? fieldOf(page, key) : readField(names, key, signal);
+    const fields = await Promise.all(keys.map(read));
+
+    const earlier = rows;
+    rows = new Map(keys.map((key) => [key, earlier.get(key) ?? fieldRow(table, key)]));
+    // a row that stays is not moved: its editor would lose the focus
+    for (const [key, { element }] of earlier) if (!rows.has(key)) element.remove();
+    [...rows].forEach(([key, { element, show }], at) => {
+      show(fields[at]);
+      if (!earlier.has(key)) list.insertBefore(element, list.children[at] ?? null);
+    });
+    empty.hidden = rows.size > 0 || (!collection && state.collections.length > 0);
+    return page.tag;
+  });
+  const pager = new FieldPager({ ...range, names, signal }, noun, refresh);
+  const heading = collection && h("h3", {}, h("code", {}, collection));
+  const content = [heading, list, empty, pager.element];
+  return { element: h("div", { class: collection && "collection" }, content), refresh };
+}
+
+/** A field with its buttons. `show` changes the displayed `StoredField`. */
 function fieldRow(table, key) {
   let stored;
   let text = null;
   const value = h("div");
   const edit = () => {
-    let { tag } = table;
+    let seen = stored;
     const close = () => {
       form.replaceWith(actions);
       actions.firstChild.focus();
     };
     const save = async (changed, force) => {
       try {
-        await table.write(key, changed, { tag, force });
+        await table.write(key, changed, { ...seen, force });
         close();
       } catch (error) {
-        if (error.status !== 412) throw error;
-        tag = table.tag;
+        if (!(error instanceof ChangedMeanwhile)) throw error;
+        if (stored.tag) seen = stored;
         throw changedMeanwhile("The current value is shown above.", error);
       }
     };
-    const form = editor(fieldInput(table.state, key, `New value of ${key}`, stored), save, close);
+    const input = fieldInput(table.state, key, `New value of ${key}`, stored.value);
+    const form = editor(input, save, close);
     form.addEventListener("keydown", (event) => event.key === "Escape" && close());
     actions.replaceWith(form);
     focusInput(form);
   };
   const remove = async () => {
-    const { tag } = table;
+    const { tag } = stored;
     if (await confirmed(`Delete the field ${key}?`, "Delete")) {
       await table.write(key, { $delete: true }, { tag });
     }
@@ -145,17 +202,19 @@ function fieldRow(table, key) {
     button("Delete", remove, { "aria-label": `Delete ${key}` }),
   );
   const show = (current) => {
-    const changed = JSON.stringify(current, null, 2);
-    if (changed === text) return;
-    value.replaceChildren(display(current));
-    value.classList.toggle("changed", text !== null);
-    actions.lastChild.hidden = current === undefined;
     stored = current;
+    const changed = JSON.stringify({ ...current, tag: undefined });
+    if (changed === text) return;
+    const expiry = current.expires ? [h("small", {}, "expires ", time(current.expires))] : [];
+    value.replaceChildren(display(current.value), ...expiry);
+    value.classList.toggle("changed", text !== null);
+    actions.lastChild.hidden = current.value === undefined;
     text = changed;
   };
   const schema = table.state.schemaOf(key);
   const name = h("code", { title: schema && typeName(schema) }, key);
-  return { element: h("li", {}, name, value, actions), show };
+  const element = h("li", {}, name, value, table.canWrite && actions);
+  return { element, show, isEdited: () => element.querySelector("form") !== null };
 }
 
 /** Values that are not JSON come as `{"$text": ...}` or `{"$base64": ...}`. */

@@ -5,15 +5,15 @@
 // A `scope` has the named types (`defs`), and the names of those that contain the input (`within`).
 // The last parameter of an input is its initial value, if it has one.
 
-import { parse } from "./api.js";
 import { h } from "./dom.js";
 import { alternatives, constants, referred, referredName, typeName, uniform } from "./schema.js";
+import { parseStrictly } from "./strict-json.js";
+import { ZONE, parsePeriod } from "./times.js";
 
 const INPUTS = { boolean, integer, number, string, array, object };
 
 /** How strings of some formats are written. */
 const EXAMPLES = new Map([
-  ["date-time", "2026-12-24T18:00:00Z"],
   ["date", "2026-12-24"],
   ["time", "18:00:00Z"],
 ]);
@@ -150,10 +150,22 @@ function number(schema, label, _scope, value) {
 function string(schema, label, _scope, value) {
   if (schema.contentEncoding) return bytes(schema, label);
   const initial = typeof value === "string" ? value : "";
+  if (schema.format === "date-time") return dateTime(schema, label, initial);
   const control = initial.includes("\n")
     ? textArea(initial)
     : line({ placeholder: EXAMPLES.get(schema.format), value: initial });
   return field(captionOf(schema, label), control, (text) => text);
+}
+
+/** A time that RFC 3339 allows is sent as it is. Another time is in the console's time zone. */
+function dateTime({ description }, label, initial) {
+  const heading = caption(label, `date-time, in ${ZONE} unless it has an offset`, description);
+  return field(heading, line({ placeholder: "2026-12-24 18:00", value: initial }), (text) => {
+    if (/T\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i.test(text)) return text;
+    const period = parsePeriod(text);
+    if (!period) throw new Error("Enter a time, such as 2026-12-24 18:00.");
+    return new Date(period.start).toISOString().replace(".000Z", "Z");
+  });
 }
 
 /** Bytes are base64 in JSON. */
@@ -215,7 +227,9 @@ function array(schema, label, scope, value) {
   const fixed = prefixItems.map((item, at) => input(item, `${at + 1}`, scope, initial[at]));
   const canGrow = items !== false && maxItems !== fixed.length;
   const item = (one) => input(items, "item", scope, one);
-  const rest = repeated("Add item", item, initial.slice(fixed.length));
+  // A map whose keys are not strings is an array of pairs.
+  const keyOf = schema.format === "map" ? (pair) => pair[0] : uniqueItems && ((one) => one);
+  const rest = repeated("Add item", item, initial.slice(fixed.length), keyOf);
   return {
     element: group(schema, label, elements(fixed), canGrow && rest.element),
     read: () => [...values(fixed), ...rest.read()],
@@ -251,7 +265,7 @@ function object(schema, label, scope, value) {
     return { element: elements(pair), read: () => values(pair) };
   };
   const undeclared = [...initial].filter(([name]) => others && !Object.hasOwn(properties, name));
-  const entries = repeated("Add entry", entry, undeclared);
+  const entries = repeated("Add entry", entry, undeclared, ([key]) => key, Object.keys(properties));
   return {
     element: group(schema, label, declared.element, others && entries.element),
     read: () => ({ ...Object.fromEntries(entries.read()), ...declared.read() }),
@@ -295,9 +309,13 @@ function withoutDefaultNull(schema) {
   return { ...schema, anyOf: schema.anyOf.filter(({ type }) => type !== "null") };
 }
 
-/** Any number of the inputs that `create` returns, at first one for each of `initial`. */
-function repeated(action, create, initial) {
-  const inputs = new Set();
+/**
+ * Any number of the inputs that `create` returns, at first one for each of `initial`. With `keyOf`,
+ * the keys of their values must differ from each other, and from the `reserved` keys.
+ */
+function repeated(action, create, initial, keyOf, reserved = []) {
+  /** The row of each input. */
+  const inputs = new Map();
   const rows = h("div");
   const add = (value) => {
     const entry = create(value);
@@ -311,14 +329,37 @@ function repeated(action, create, initial) {
       entry.element,
       h("button", { type: "button", onclick: remove }, "Remove"),
     );
-    inputs.add(entry);
+    inputs.set(entry, row);
     rows.append(row);
   };
   for (const value of initial) add(value);
+  const read = () => {
+    const keys = new Set(reserved.map(sortedJson));
+    return [...inputs].map(([entry, row]) => {
+      const value = entry.read();
+      const key = keyOf && sortedJson(keyOf(value));
+      if (key && keys.has(key)) refuse(row, `${key} occurs twice. Change or remove one of them.`);
+      keys.add(key);
+      return value;
+    });
+  };
   return {
     element: [rows, h("button", { type: "button", onclick: () => add() }, action)],
-    read: () => values([...inputs]),
+    read,
   };
+}
+
+/** Shows why the value of a row is invalid, until the user changes the form or clicks in it. */
+function refuse(row, reason) {
+  const control = row.querySelector("input, select, textarea");
+  control?.setCustomValidity(reason);
+  control?.reportValidity();
+  // The remedy can be in another row, and the browser submits no form with an invalid control.
+  for (const type of ["input", "click"]) {
+    const clear = () => control.setCustomValidity("");
+    control?.form?.addEventListener(type, clear, { once: true, capture: true });
+  }
+  throw new InvalidInput();
 }
 
 const textArea = (text) => h("textarea", { rows: 3, spellcheck: "false" }, text);
@@ -328,10 +369,10 @@ function anyJson(schema, label, _scope, value) {
   return field(
     caption(label, hint, schema.description),
     textArea(JSON.stringify(value, null, 2)),
-    parse,
+    parseStrictly,
   );
 }
 
 /** A JSON text. */
 export const jsonInput = (label, hint, text = "") =>
-  field(caption(label, hint), textArea(text), parse);
+  field(caption(label, hint), textArea(text), parseStrictly);

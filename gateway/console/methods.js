@@ -1,15 +1,18 @@
 // Forms that call the methods of a class.
 
-import { ApiError, get, parse, path, send } from "./api.js";
-import { badge, block, button, exclusively, failure, h, json, link } from "./dom.js";
+import { ApiError, get, parse, path } from "./api.js";
+import { badge, block, button, failure, h, json, link, problem } from "./dom.js";
 import { InvalidInput, jsonInput, parameterInputs } from "./form.js";
+import { may, mayCall, missingScope } from "./permissions.js";
 import { typeName } from "./schema.js";
+import { submitOnce, writeIdempotent } from "./write.js";
 
 /**
  * A form for each method of a class document. `object` returns the id of the object to call, or an
- * empty text to call functions. `called` runs after each call that succeeded.
+ * empty text to call functions. `called` runs after each call that succeeded. `exists` returns
+ * whether the page shows that the object exists; a call then does not create the object again.
  */
-export function methodForms(document, object, called) {
+export function methodForms(document, object, called, exists = () => false) {
   const forms = document.methods.map((method) => {
     const badges = [
       method.readonly && badge("read-only"),
@@ -26,12 +29,16 @@ export function methodForms(document, object, called) {
     const read = () => ({
       method: method.name,
       body: method.external || method.schema.params.length ? inputs.read() : undefined,
+      // The call of a workflow cannot have a precondition.
+      mustExist: !method.workflow && !method.readonly && exists(),
     });
     // A function runs without an object, also on the page of an object.
     const target = method.external || method.only === "function" ? () => "" : object;
     const form = method.task
       ? h("p", { class: "doc empty" }, "Only a method of this class can start a task.")
-      : callForm(document.class, target, called, inputs.element, read);
+      : mayCall(document, method.name)
+        ? callForm(document.class, target, called, inputs.element, read)
+        : missingScope(document, "write", "call this method");
     return h(
       "details",
       { name: "method", class: "method" },
@@ -45,7 +52,7 @@ export function methodForms(document, object, called) {
     "div",
     { class: "methods" },
     forms,
-    document.generic && anyMethod(document.class, object, called),
+    document.generic && may(document, "call") && anyMethod(document.class, object, called, exists),
   );
 }
 
@@ -73,10 +80,10 @@ function outcomes({ result: returned, error }) {
 }
 
 /** A component with a generic handler accepts every method name, with any JSON. */
-function anyMethod(name, object, called) {
+function anyMethod(name, object, called, exists) {
   const method = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
   const body = jsonInput("Payload", "JSON", "null");
-  const read = () => ({ method: method.value, body: body.read() });
+  const read = () => ({ method: method.value, body: body.read(), mustExist: exists() });
   const inputs = [h("label", {}, h("span", {}, "Method"), method), body.element];
   return h(
     "details",
@@ -87,52 +94,61 @@ function anyMethod(name, object, called) {
 }
 
 function callForm(name, object, called, inputs, read) {
-  const submit = h("button", { class: "primary" }, "Call");
   const answer = h("div", { "aria-live": "polite" });
   const call = async () => {
     try {
-      const { method, body } = read();
+      const { method, body, mustExist } = read();
       const id = object();
       const target = id ? ["objects", id, "invoke", method] : ["functions", method];
+      const url = path(["classes", name, ...target]);
+      answer.replaceChildren(h("p", { class: "empty" }, "Calling…"));
       const started = performance.now();
-      const response = await send("POST", path(["classes", name, ...target]), { body });
-      const ms = performance.now() - started;
-      const content =
+      const response = await writeIdempotent("POST", url, { body, mustExist: id && mustExist });
+      const footer = details(response, performance.now() - started);
+      answer.replaceChildren(
         response.status === 202
-          ? await workflowState(name, id, response.headers.get("location"))
-          : await result(response);
-      answer.replaceChildren(h("div", { class: "answer good" }, content, details(response, ms)));
+          ? await workflowState(name, id, response.headers.get("location"), footer)
+          : panel("good", await result(response), footer),
+      );
       called(id);
     } catch (error) {
       if (!(error instanceof InvalidInput)) answer.replaceChildren(failure(error));
     }
   };
-  const onsubmit = (event) => {
-    event.preventDefault();
-    exclusively(submit, call);
-  };
-  return h("form", { onsubmit }, inputs, submit, answer);
+  const submit = h("button", { class: "primary" }, "Call");
+  return h("form", { onsubmit: submitOnce(call) }, inputs, submit, answer);
 }
 
+const panel = (tone, ...content) => h("div", { class: `answer ${tone}` }, content);
+
 /**
- * The outcome of the workflow whose call is at `location`, or a link to its steps while it has
- * none. Throws its failure.
+ * A panel with the outcome of the workflow whose call is at `location`. While the workflow has no
+ * outcome, the panel has its state and a link to its steps.
  */
-async function workflowState(name, id, location) {
-  const { workflow, problem, result: value } = await get(`${location}?wait=300ms`);
-  if (!workflow && problem) throw new ApiError(problem.status, problem);
-  if (!workflow) return value === undefined ? h("p", {}, "No result") : json(value);
-  const element = h(
-    "div",
-    { class: "row" },
-    "The workflow runs.",
-    link("Timeline", "classes", name, "objects", id, "workflows", workflow),
-    button("Check for its result", () =>
-      workflowState(name, id, location).then(
-        (next) => element.replaceWith(next),
-        (error) => element.parentElement.replaceWith(failure(error)),
-      ),
-    ),
+async function workflowState(name, id, location, footer) {
+  const check = button("Check for its result", async () =>
+    element.replaceWith(await workflowState(name, id, location, footer)),
+  );
+  const unfinished = (tone, text, workflow, error) => {
+    const steps =
+      workflow && link("Timeline", "classes", name, "objects", id, "workflows", workflow);
+    const row = h("div", { class: "row" }, text, steps, check);
+    return panel(tone, row, error && problem(error), footer);
+  };
+  const shown = ({ state, workflow, problem: cause, result: value }) => {
+    const error = cause && new ApiError(cause.status, cause);
+    if (state === "paused") return unfinished("bad", "The workflow is paused.", workflow, error);
+    if (state !== "done" && state !== "failed") {
+      return error
+        ? unfinished("warning", "The workflow retries after a failure.", workflow, error)
+        : unfinished("", "The workflow runs.", workflow);
+    }
+    if (error) return failure(error);
+    return panel("good", value === undefined ? h("p", {}, "No result") : json(value), footer);
+  };
+  // The workflow has started even if this read fails, so the user must not call it again.
+  const element = await get(`${location}?wait=300ms`).then(shown, (error) =>
+    unfinished("warning", "The workflow has started, but its state is unknown.", null, error),
   );
   return element;
 }
@@ -148,5 +164,10 @@ async function result(response) {
 
 function details(response, ms) {
   const version = response.headers.get("oprc-class-version");
-  return h("small", {}, `${ms.toFixed(0)} ms${version ? `, version ${version} of the class` : ""}`);
+  return h(
+    "small",
+    {},
+    `${ms.toFixed(0)} ms${version ? `, version ${version} of the class` : ""}`,
+    response.headers.has("idempotency-replayed") && ", the stored result of an earlier attempt",
+  );
 }

@@ -1,11 +1,12 @@
 // The page of an object: its fields, methods, history and work.
 
-import { follow, get, path, send } from "./api.js";
-import { button, confirmed, failure, h, href, link, sequential } from "./dom.js";
+import { follow, get, path } from "./api.js";
+import { button, confirmed, failure, h, link, sequential } from "./dom.js";
 import { FieldTable } from "./fields.js";
 import { methodForms } from "./methods.js";
-import { DeclaredState } from "./schema.js";
+import { listingAddress } from "./view.js";
 import { objectWork } from "./work.js";
+import { writeObject } from "./write.js";
 
 /** Events that the page shows. */
 const EVENTS_MAX = 100;
@@ -16,7 +17,7 @@ const CHANGES = { create: "added", update: "changed", delete: "deleted" };
 export async function object({ name, id, signal }) {
   const names = ["classes", name, "objects", id];
   const document = await get(path(["classes", name]), signal);
-  const fields = new FieldTable(new DeclaredState(document), names, signal);
+  const fields = new FieldTable(document, names, signal);
   const deletion = h("div", { role: "status" });
   const refresh = sequential(() => fields.refresh());
   const changed = () => refresh().catch(() => {}); // the next event causes another read
@@ -26,17 +27,22 @@ export async function object({ name, id, signal }) {
     const question = `Delete ${name}/${id} with its fields and timers, and cancel its workflows?`;
     if (!(await confirmed(question, "Delete"))) return;
     // An object without fields can have workflows.
-    const headers = tag ? { "if-match": tag } : { "if-none-match": "*" };
-    const response = await send("DELETE", path(names), { headers });
+    const response = await writeObject("DELETE", names, { tag });
     if (response.status === 202) {
       const { detail } = await response.json();
       deletion.replaceChildren(h("p", { class: "answer warning doc" }, detail));
-    } else {
-      location.hash = href("classes", name, "objects");
+    } else if (!signal.aborted) {
+      location.hash = listingAddress(name);
     }
   };
   return [
-    h("p", {}, link(name, "classes", name), " / ", link("Objects", "classes", name, "objects")),
+    h(
+      "p",
+      {},
+      link(name, "classes", name),
+      " / ",
+      h("a", { href: listingAddress(name) }, "Objects"),
+    ),
     h("h1", {}, id),
     fields.version,
     objectWork(name, id, signal),
@@ -48,7 +54,12 @@ export async function object({ name, id, signal }) {
         "section",
         {},
         h("h2", {}, "Methods"),
-        methodForms(document, () => id, changed),
+        methodForms(
+          document,
+          () => id,
+          changed,
+          () => fields.tag !== null,
+        ),
       ),
       h(
         "section",
@@ -62,7 +73,7 @@ export async function object({ name, id, signal }) {
         events(names, signal, changed),
       ),
     ),
-    button("Delete the object", remove, { class: "danger" }),
+    fields.canWrite && button("Delete the object", remove, { class: "danger" }),
     deletion,
   ];
 }

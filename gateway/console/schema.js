@@ -37,9 +37,12 @@ export class DeclaredState {
   /** The names of the maps and lists, whose entries are separate fields. */
   collections;
   defs;
+  /** The state version; undefined without a declared state. */
+  version;
   #schemas;
 
-  constructor({ state_schema: state }) {
+  constructor({ state_schema: state, state_version: version }) {
+    this.version = version;
     this.#schemas = new Map(Object.entries(state?.properties ?? {}));
     this.defs = state?.$defs ?? {};
     const all = [...this.#schemas.keys()];
@@ -47,9 +50,14 @@ export class DeclaredState {
     this.collections = all.filter((key) => !this.keys.includes(key)).map((key) => key.slice(0, -2));
   }
 
+  /** The name of the map or list that has an entry with this key, if there is one. */
+  collectionOf(key) {
+    return this.collections.find((name) => key.startsWith(`${name}/`));
+  }
+
   /** The schema of the field with this key; undefined if it has none. */
   schemaOf(key) {
-    const collection = this.collections.find((name) => key.startsWith(`${name}/`));
+    const collection = this.collectionOf(key);
     if (!collection) return this.#schemas.get(key);
     const isBounds = key === `${collection}/bounds`;
     return (

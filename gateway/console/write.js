@@ -84,27 +84,33 @@ async function* backoffs() {
 /**
  * Sends a request to a route that honours idempotency keys, and retries it under the same key while
  * its outcome is unknown. Leaving the page does not abort it.
+ *
+ * With `mustExist`, a call does not create its object. This option does not identify the request,
+ * because it changes when the page sees the object that an earlier attempt has created.
  * @param {string} method
  * @param {string} url
- * @param {{ body?: unknown, headers?: Record<string, string> }} [options]
+ * @param {{ body?: unknown, headers?: Record<string, string>, mustExist?: boolean }} [options]
  * @returns {Promise<Response>}
  */
-export async function writeIdempotent(method, url, { body, headers } = {}) {
+export async function writeIdempotent(method, url, { body, headers, mustExist } = {}) {
   const request = JSON.stringify([method, url, headers, body]);
   let isInDoubt = unsettledKeys.has(request);
   const key = unsettledKeys.get(request) ?? newKey();
+  const all = { ...headers, ...(mustExist && { "if-match": "*" }), "idempotency-key": key };
   const retries = backoffs();
   unsettledKeys.set(request, key);
   for (;;) {
     try {
-      const response = await attempt(method, url, body, { ...headers, "idempotency-key": key });
+      const response = await attempt(method, url, body, all);
       unsettledKeys.delete(request);
       return response;
     } catch (error) {
       isInDoubt = leavesDoubt(error) || (isInDoubt && isRejection(error));
       if (!isInDoubt) {
         unsettledKeys.delete(request);
-        throw error;
+        throw mustExist && error instanceof ApiError && error.status === 412
+          ? new ObjectGone()
+          : error;
       }
       if ((await retries.next()).done) {
         const advice = "Try again with the same values: it then takes effect only once.";

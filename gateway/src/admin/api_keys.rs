@@ -116,6 +116,9 @@ pub(crate) struct RotateKeyRequest {
     /// Seconds until the previous token becomes invalid; by default it becomes invalid immediately.
     #[serde(default)]
     grace_s: u64,
+    /// The `id` of the token to replace. If the key has another current token, the request fails
+    /// with `conflict`, so that a repeated request does not end the grace period.
+    replaces: Option<String>,
 }
 
 /// An API key.
@@ -216,11 +219,21 @@ pub(crate) async fn rotate(
     Path(name): Path<KeyName>,
     options: Option<Json<RotateKeyRequest>>,
 ) -> Result<Response> {
+    let options = options.map(|Json(options)| options);
+    if let Some(expected) = options.as_ref().and_then(|it| it.replaces.as_ref()) {
+        let view = context.load_catalog().await?;
+        let key = view.keys.iter().find(|key| key.name == name.as_str());
+        let current = key.and_then(|key| key.tokens.first());
+        if current.is_some_and(|token| token.public_part() != *expected) {
+            let detail = format!("the token of key {name} was replaced meanwhile");
+            return Err(ApiError::new(Code::Conflict, detail).hint("read the key again"));
+        }
+    }
     let token = new_token()?;
     let rotate = RotateKey {
         name: name.to_string(),
         token: stored_token(&context, &token),
-        previous_valid_until_ms: match options.map_or(0, |Json(options)| options.grace_s) {
+        previous_valid_until_ms: match options.map_or(0, |options| options.grace_s) {
             0 => 0,
             seconds => expiry_ms(now_ms(), "grace_s", seconds)?,
         },

@@ -288,6 +288,13 @@ impl Caller {
         is_open && self.check(Permission::InClass(Action::Call, &name)).is_ok()
     }
 
+    /// Returns whether the caller may call `name`, either as a method or as a function.
+    pub(crate) fn may_call_by_name(&self, class: &Class, name: &str) -> bool {
+        MethodName::parse(name).is_ok_and(|name| {
+            self.may_call(class, &name, false) || self.may_call(class, &name, true)
+        })
+    }
+
     /// Returns whether the caller can at most call `class`; without one, any class.
     pub(crate) fn is_end_user(&self, class: Option<&ClassName>) -> bool {
         match class {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oprc_types::access::Action;
 use oprc_types::catalog::{CallTarget, CatalogView, Class};
-use oprc_types::id::{ClassName, MethodName};
+use oprc_types::id::ClassName;
 use oprc_types::schema::MethodSchema;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
@@ -77,11 +77,8 @@ async fn wait_for_version(context: &Context, name: &ClassName, version: u64) {
 }
 
 fn description(class: &Class, caller: &Caller) -> ClassDescription {
-    let callable = class.methods.iter().filter(|method| {
-        MethodName::parse(&method.name).is_ok_and(|name| {
-            caller.may_call(class, &name, false) || caller.may_call(class, &name, true)
-        })
-    });
+    let all = class.methods.iter();
+    let callable = all.filter(|method| caller.may_call_by_name(class, &method.name));
     let methods = callable.map(|method| MethodDescription {
         name: method.name.clone(),
         schema: method.parsed_schema(),

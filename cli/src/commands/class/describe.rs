@@ -127,6 +127,7 @@ fn index(index: &IndexDocument) -> Property {
     let mut fields = index.fields.join(", ");
     fields.extend(list(&index.times).map(|times| format!("; times: {times}")));
     fields.extend(list(&index.words).map(|words| format!("; words: {words}")));
+    fields.extend(index.unique.then_some("; unique"));
     let state = format!("{:?}", index.state).to_lowercase();
     ("index", Some(format!("{} ({fields}): {state}", index.name)))
 }

@@ -29,6 +29,10 @@ pub struct ActivityDocument {
     /// False if a host has not responded or a partition has no leader, so that work or calls may be
     /// missing.
     pub is_complete: bool,
+    /// The deployed classes that the caller may read, ordered by name. Absent if the caller may
+    /// read every class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub readable_classes: Option<Vec<String>>,
     /// The present time by the gateway's clock, in milliseconds since the Unix epoch.
     pub now_ms: u64,
 }
@@ -75,9 +79,17 @@ pub struct FailingMethodDocument {
 #[utoipa::path(get, path = "/api/v1/activity", operation_id = "readActivity",
     responses((status = 200, description = "The summary.", body = ActivityDocument)))]
 pub(crate) async fn read(context: Context) -> Result<Json<ActivityDocument>> {
+    let may_read = |class: &str| {
+        ClassName::parse(class).is_ok_and(|class| {
+            let permission = Permission::InClass(Action::Read, &class);
+            context.caller.check(permission).is_ok()
+        })
+    };
+    let reads_all = context.caller.scopes().allow(Action::Read, None);
     let mut document = ActivityDocument {
         items: Vec::new(),
         is_complete: true,
+        readable_classes: (!reads_all).then(Vec::new),
         now_ms: now_ms(),
     };
     // An end user may read no class, and must not be able to keep all hosts busy.
@@ -97,14 +109,14 @@ pub(crate) async fn read(context: Context) -> Result<Json<ActivityDocument>> {
     }
     document.is_complete &= unread.is_empty();
 
-    let may_read = |class: ClassName| {
-        let permission = Permission::InClass(Action::Read, &class);
-        context.caller.check(permission).is_ok()
-    };
     document.items = merge(hosts);
-    document
-        .items
-        .retain(|item| ClassName::parse(&item.class).is_ok_and(may_read));
+    document.items.retain(|item| may_read(&item.class));
+    if reads_all {
+        return Ok(Json(document));
+    }
+    let view = context.load_catalog().await?;
+    let names = view.classes.iter().map(|class| class.name.clone());
+    document.readable_classes = Some(names.filter(|name| may_read(name)).collect());
     Ok(Json(document))
 }
 

@@ -64,8 +64,12 @@ pub(crate) async fn describe(context: Context, Path(name): Path<ClassName>) -> R
         return Ok(Json(ClassDocument::public(&view, &class, reader)).into_response());
     }
 
-    let indexes = describe_indexes(&context, &view, &class).await?;
-    Ok(Json(ClassDocument::new(&view, &class, indexes, reader)).into_response())
+    let (indexes, standby_indexes) = describe_indexes(&context, &view, &class).await?;
+    let document = ClassDocument {
+        standby_indexes,
+        ..ClassDocument::new(&view, &class, indexes, reader)
+    };
+    Ok(Json(document).into_response())
 }
 
 /// List the versions of a class, oldest first

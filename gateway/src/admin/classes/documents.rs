@@ -1,6 +1,6 @@
 //! The documents that describe a class.
 
-use oprc_types::access::ClassPatterns;
+use oprc_types::access::{Action, ClassPatterns};
 use std::collections::BTreeMap;
 
 use oprc_types::catalog::{
@@ -8,6 +8,7 @@ use oprc_types::catalog::{
     Schedule, TriggerEvent,
 };
 use oprc_types::clock::now_ms;
+use oprc_types::id::ClassName;
 use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::schedules::Timetable;
 use oprc_types::schema::MethodSchema;
@@ -17,9 +18,9 @@ use utoipa::ToSchema;
 use utoipa::openapi::{ObjectBuilder, Type};
 
 use super::exposure::{ExposureDocument, public_part};
-use super::indexes::IndexDocument;
+use super::indexes::{IndexDocument, StandbyIndexDocument};
 use crate::admin::text::non_empty;
-use crate::auth::Caller;
+use crate::auth::{Caller, Permission};
 
 /// A version of a class.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -88,6 +89,13 @@ pub struct ClassDocument {
     /// purge, or before a restore. Deployments do not change it. Absent for end users.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
+    /// The actions that the caller's scopes permit in the class, of `read`, `call`, `write`,
+    /// `deploy` and `admin`.
+    #[serde(default)]
+    pub permissions: Vec<String>,
+    /// The methods and functions that the caller may call. `authorize` can still refuse a call.
+    #[serde(default)]
+    pub callable: Vec<String>,
     /// The documentation in the source or the manifest; absent if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doc: Option<String>,
@@ -184,6 +192,9 @@ pub struct ClassDocument {
     pub mcp: Option<McpDocument>,
     /// The indexes for queries.
     pub indexes: Vec<IndexDocument>,
+    /// The indexes that partitions keep for the next or the previous version; absent for none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub standby_indexes: Vec<StandbyIndexDocument>,
     /// The keys or patterns of the fields whose changes fire triggers; absent for none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trigger_fields: Vec<String>,
@@ -198,6 +209,23 @@ pub struct ClassDocument {
     pub canary: Option<CanaryDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspension: Option<SuspensionDocument>,
+}
+
+/// The names of the actions that `reader` may take in a class.
+fn permissions(class: &Class, reader: &Caller) -> Vec<String> {
+    let Ok(name) = ClassName::parse(&class.name) else {
+        return Vec::new();
+    };
+    let actions = [
+        Action::Read,
+        Action::Call,
+        Action::Write,
+        Action::Deploy,
+        Action::Admin,
+    ];
+    let is_permitted = |action: &Action| reader.check(Permission::InClass(*action, &name)).is_ok();
+    let permitted = actions.into_iter().filter(is_permitted);
+    permitted.map(|action| action.to_string()).collect()
 }
 
 impl ClassDocument {
@@ -228,6 +256,11 @@ impl ClassDocument {
         Self {
             class: class.name.clone(),
             identity: cluster.map(|cluster| format!("{cluster:x}-{}", class.id.0)),
+            permissions: permissions(class, reader),
+            callable: (class.described_methods())
+                .filter(|method| reader.may_call_by_name(class, &method.name))
+                .map(|method| method.name.clone())
+                .collect(),
             doc: non_empty(class.doc.clone()),
             interface: (settings.exports.as_ref()).and_then(|it| it.interface.clone()),
             version: class.version,
@@ -275,6 +308,7 @@ impl ClassDocument {
                 tools: mcp.tools.clone(),
             }),
             indexes,
+            standby_indexes: Vec::new(),
             trigger_fields: trigger_fields(class),
             schedules: settings.schedules.iter().map(Into::into).collect(),
             limits: keys.zip(settings.limits.values()).collect(),

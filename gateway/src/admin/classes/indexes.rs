@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, partition_sets, read_partitions};
 use oprc_types::catalog::{CatalogView, Class, Grid, Index};
+use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::wire::QueryObjects;
@@ -33,7 +34,22 @@ pub struct IndexDocument {
     /// Those of the fields whose words it has, for searches; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub words: Vec<String>,
+    /// Whether no two objects may have the same values in its fields.
+    #[serde(default)]
+    pub unique: bool,
     pub state: IndexState,
+}
+
+/// An index that the current version does not use. A deployment builds it or has left it behind,
+/// or the previous version has used it.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[schema(as = StandbyIndex)]
+pub struct StandbyIndexDocument {
+    pub index: IndexDocument,
+    /// Whether it already refuses the writes of duplicates.
+    pub enforced: bool,
+    /// When it is dropped unless a deployment renews it, in milliseconds since the Unix epoch.
+    pub until_ms: u64,
 }
 
 /// Whether queries can use an index.
@@ -49,32 +65,55 @@ pub enum IndexState {
     Unknown,
 }
 
-/// The indexes of a class. Queries each of them in all partitions, unless the caller can only call
-/// the class.
+/// The indexes of a class, and its standby indexes. Queries each of them in all partitions, unless
+/// the caller can only call the class.
 pub(super) async fn describe_indexes(
     context: &Context,
     view: &CatalogView,
     class: &Class,
-) -> Result<Vec<IndexDocument>> {
+) -> Result<(Vec<IndexDocument>, Vec<StandbyIndexDocument>)> {
     let name = ClassName::parse(&class.name)?;
     let grid = grid_of(view, class)?;
     let context = context.until(context.deadline.at.min(Instant::now() + TIMEOUT));
-    let mut documents = Vec::new();
+    let mut in_use = Vec::new();
     for index in &class.settings.indexes {
-        let state = if context.caller.can_inspect(&name) {
-            read_state(&context, &name, grid, &class.stored_index(index.clone())).await
-        } else {
-            IndexState::Unknown
-        };
-        documents.push(IndexDocument {
-            name: index.name.clone(),
-            fields: index.fields.clone(),
-            times: index.times.clone(),
-            words: index.words.clone(),
-            state,
-        });
+        let stored = class.stored_index(index.clone());
+        in_use.push(describe_index(&context, &name, grid, stored).await);
     }
-    Ok(documents)
+
+    let mut standby = Vec::new();
+    for it in &class.standby_indexes {
+        // The index of state versions has no fields, and no manifest declares it.
+        if it.until_ms > now_ms() && !it.index.fields.is_empty() {
+            standby.push(StandbyIndexDocument {
+                index: describe_index(&context, &name, grid, it.index.clone()).await,
+                enforced: it.is_enforced,
+                until_ms: it.until_ms,
+            });
+        }
+    }
+    Ok((in_use, standby))
+}
+
+async fn describe_index(
+    context: &Context,
+    name: &ClassName,
+    grid: &Grid,
+    index: Index,
+) -> IndexDocument {
+    let state = if context.caller.can_inspect(name) {
+        read_state(context, name, grid, &index).await
+    } else {
+        IndexState::Unknown
+    };
+    IndexDocument {
+        name: index.name,
+        fields: index.fields,
+        times: index.times,
+        words: index.words,
+        unique: index.is_unique,
+        state,
+    }
 }
 
 async fn read_state(context: &Context, name: &ClassName, grid: &Grid, index: &Index) -> IndexState {

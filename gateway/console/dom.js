@@ -219,13 +219,14 @@ export function notify(message) {
 /** What the gateway says about a failed request. */
 export function problem(error) {
   if (!(error instanceof ApiError)) return h("p", {}, error.message);
-  const { code, hint, error: own, backtrace, output } = error.problem;
+  const { code, error: own, backtrace, output } = error.problem;
+  const { hint } = error;
   return [
     h("p", {}, h("strong", {}, error.message), " ", code && badge(code)),
     own !== undefined && json(own),
     backtrace && block(backtrace),
     output && h("details", {}, h("summary", {}, "Output"), block(output.join("\n"))),
-    hint &&
+    hint !== "" &&
       h(
         "p",
         {},
@@ -246,7 +247,9 @@ export async function pages(load, row, { list = h("ul", { class: "list" }), empt
   const more = button("Show more", () => append(next));
   let next;
   const append = async (cursor) => {
-    const page = await load(cursor);
+    let page = await load(cursor);
+    // A filtered listing can have an empty page before its matches.
+    while (!page.items.length && page.next !== null) page = await load(page.next);
     list.append(...page.items.map(row));
     next = page.next;
     more.hidden = next === null;

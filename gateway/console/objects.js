@@ -1,65 +1,102 @@
 // The objects of a class as a table of their fields. The address keeps its filters and its order.
 
-import { ApiError, get, path } from "./api.js";
-import { badge, button, failure, h, href, table, time } from "./dom.js";
-import { editInDialog, readFields } from "./editor.js";
-import { filterForm, hasOrder } from "./filters.js";
-import { DeclaredState, constants } from "./schema.js";
+import { get, path } from "./api.js";
+import { selectionOf } from "./conditions.js";
+import { badge, button, count, failure, h, href, notify, problem, table } from "./dom.js";
+import { editInDialog } from "./editor.js";
+import { FieldTypes } from "./field-types.js";
+import { filterForm } from "./filters.js";
+import { may, missingScope } from "./permissions.js";
+import { COLUMNS_MAX, READ_FIELDS_MAX, readPage, readRows } from "./rows.js";
+import { DeclaredState } from "./schema.js";
 import { countElement, totalsForm } from "./totals.js";
-import { findPage } from "./walk.js";
-
-const PAGE_OBJECTS = 25;
-/** The most fields that a query returns. */
-const COLUMNS_MAX = 32;
-/** The fields that are read of an object if no query returns them. */
-const READ_FIELDS_MAX = 100;
-/** A cell shows at most this number of characters. */
-const CELL_CHARS_MAX = 200;
+import { valueElement } from "./values.js";
+import { ALL_OBJECTS, readView, storeView } from "./view.js";
+import { hasConditions } from "./walk.js";
+import { ObjectGone } from "./write.js";
 
 export async function objects({ name, query, signal }) {
   const document = await get(path(["classes", name]), signal);
   const state = new DeclaredState(document);
-  const results = h("div");
-  let view = {
-    prefix: query.get("prefix") ?? "",
-    where: query.getAll("where"),
-    order: query.get("order") ?? "",
-  };
-  let rows = [];
+  const types = new FieldTypes(state, document.indexes);
+  const canEdit = may(document, "write");
+  const [trouble, bar, walks, list] = [h("div"), h("div", { class: "row" }), h("div"), h("div")];
+  /** The view of the filters and of the address. The table follows when its page has arrived. */
+  let view;
+  /** The view of the table, with its `source` and first `rows`; undefined without a table. */
+  let listed;
   let source;
+  /** The error that says that the key may not read the objects. */
+  let denial;
   /** Ends the requests and walks of the view. */
   let viewing = new AbortController();
 
-  const load = async () => {
+  /** Makes `wanted` the view. `showControls` shows its filters and its count. */
+  const select = (wanted) => {
     viewing.abort();
     viewing = new AbortController();
-    const [total, walks, list] = [h("div"), h("div"), h("div")];
-    const walking = Promise.withResolvers();
-    const showProgress = (panel) => walking.resolve(walks.append(panel));
-    const signals = [signal, viewing.signal];
-    const loaded = { name, state, view, signal: AbortSignal.any(signals), showProgress };
-    source = loaded;
-    const filters = activeFilters(view, change);
-    const showPage = (page) => {
-      rows = page.items;
-      list.append(listing(loaded, page, change));
-    };
-    const complete = Promise.all([
-      readPage(loaded).then(showPage, (error) => list.append(failure(error))),
-      countElement(loaded).then((element) => element && total.append(element)),
-    ]);
-    // The old view stays until the new one is complete, or has a walk whose progress it can show.
-    await Promise.race([complete, walking.promise]);
-    if (loaded.signal.aborted) return;
-    results.replaceChildren(h("div", { class: "row" }, total, filters), walks, list);
-  };
-  // A query cannot select by the id, so a prefix and conditions replace each other.
-  const change = (changed) => {
-    view = { prefix: "", where: [], order: "", ...changed };
+    view = wanted;
     prefix.value = view.prefix;
-    const search = new URL(path([], view), location).search;
-    history.replaceState(null, "", href("classes", name, "objects") + search);
-    return load();
+    if (!signal.aborted) storeView(name, view);
+    const walking = Promise.withResolvers();
+    source = {
+      name,
+      state,
+      types,
+      canEdit,
+      view: selectionOf(view, types),
+      signal: AbortSignal.any([signal, viewing.signal]),
+      showProgress: (panel) => walking.resolve(walks.append(panel)),
+    };
+    walks.replaceChildren();
+    const total = h("div");
+    const counted = countElement(source).then((element) => element && total.append(element));
+    const showControls = () => bar.replaceChildren(total, ...activeFilters(wanted, change));
+    return { counted, walking: walking.promise, showControls };
+  };
+
+  /** Returns when the view is complete, or has a walk whose progress it can show. */
+  const load = async (wanted) => {
+    const { counted, walking, showControls } = select(wanted);
+    const own = source;
+    const controls = Promise.race([counted, walking]);
+    const showPage = async (page) => {
+      await controls;
+      if (own.signal.aborted) return;
+      listed = { view: wanted, source: own, rows: page.items };
+      list.replaceChildren(listing(own, page, change));
+      list.inert = false;
+    };
+    list.ariaBusy = "true";
+    const read = readPage(own).then(showPage, (error) => own.signal.aborted || refuse(error));
+    const isWalking = await Promise.race([read.then(() => false), walking.then(() => true)]);
+    if (own.signal.aborted) return;
+    list.inert = isWalking && listed?.source !== own;
+    list.ariaBusy = null;
+    showControls();
+  };
+
+  /** The table stays, and the filters return to those of the table. */
+  const refuse = async (error) => {
+    list.inert = false;
+    list.ariaBusy = null;
+    if (error.status === 403) denial = error;
+    const isAll = !view.prefix && !view.where.length && !view.order;
+    if (!listed && (isAll || error.status !== 400)) return list.replaceChildren(failure(error));
+
+    const asked = [view.prefix, ...view.where, view.order && `order ${view.order}`];
+    const title = h("p", {}, `Not applied: ${asked.filter(Boolean).join(", ") || "no filters"}`);
+    trouble.replaceChildren(
+      h("div", { class: "answer bad", role: "alert" }, title, problem(error)),
+    );
+    if (!listed) return load(ALL_OBJECTS);
+    select(listed.view).showControls();
+    // `select` has aborted the signal with which the table reads its rows.
+    Object.assign(listed.source, source);
+  };
+  const change = (changed) => {
+    trouble.replaceChildren();
+    return load({ ...view, prefix: "", ...changed });
   };
 
   const prefix = h("input", {
@@ -67,7 +104,6 @@ export async function objects({ name, query, signal }) {
     autocomplete: "off",
     spellcheck: "false",
     enterkeyhint: "go",
-    value: view.prefix,
     oninput: () => change({ prefix: prefix.value }),
   });
   const open = (event) => {
@@ -76,91 +112,63 @@ export async function objects({ name, query, signal }) {
   };
   const label = h("span", {}, "Beginning of the id ", h("small", {}, "Enter opens it"));
 
-  await load();
+  await load(readView(query));
+  if (denial) throw denial;
   // Without a declared state, objects show which fields there are. A walk has found none yet.
+  let rows = listed?.rows ?? [];
   if (!state.keys.length && !rows.length) {
-    const all = { ...source, view: { prefix: "", where: [], order: "" } };
-    rows = (await readPage(all).catch(() => ({ items: [] }))).items;
+    rows = (await readPage({ ...source, view: ALL_OBJECTS }).catch(() => ({ items: [] }))).items;
   }
-  const indexed = document.indexes.flatMap(({ fields }) =>
-    fields.map((it) => it.replace(/^-/, "")),
-  );
-  const keys = [...new Set([...columnsOf(state, rows), ...indexed])];
+  const keys = types.queryable(fieldsOf(state, rows));
   const add = (condition) => change({ where: [...new Set([...view.where, condition])] });
   return [
     h(
       "div",
       { class: "row filters" },
       h("form", { onsubmit: open }, h("label", {}, label, prefix)),
-      filterForm(state, keys, add),
+      filterForm(types, keys, add),
     ),
-    totalsForm(keys, () => source),
-    results,
+    totalsForm(types, keys, () => source),
+    h("div", { class: "selected" }, trouble, bar, walks, list),
+    !canEdit && missingScope(document, "write", "change objects"),
   ];
 }
 
 /** A button for each condition and for the order, which removes it. */
-function activeFilters({ where, order }, change) {
+function activeFilters({ prefix, where, order }, change) {
+  if (prefix && (where.length > 0 || order)) {
+    return [h("small", {}, "The filters and the order apply again when the id is empty.")];
+  }
   const chip = (text, rest) =>
     button([text, " ×"], () => change(rest), { class: "chip", "aria-label": `Remove ${text}` });
   return [
-    where.map((one) => chip(one, { where: where.filter((other) => other !== one), order })),
-    order !== "" && chip(`order ${order}`, { where }),
+    ...where.map((one) => chip(one, { where: where.filter((other) => other !== one) })),
+    ...(order ? [chip(`order ${order}`, { order: "" })] : []),
   ];
 }
 
-/**
- * A page of objects, each with `fields`, and with `isPartial` if some were not read. A query
- * returns the declared fields at once. But it finds no ids, and fails for a large class without an
- * index. Then each object is read by itself.
- */
-async function readPage(source, cursor) {
-  const { name, state, view, signal } = source;
-  const names = ["classes", name, "objects"];
-  const list = (fields) => findPage(source, { fields, limit: PAGE_OBJECTS }, cursor);
-  if (state.keys.length > 0 && !view.prefix) {
-    try {
-      return await list(state.keys.slice(0, COLUMNS_MAX));
-    } catch (error) {
-      if (!(error instanceof ApiError) || view.where.length > 0 || view.order) throw error;
-    }
-  }
-
-  const withFields = async (item) => {
-    const { items, next } = await readFields(
-      [...names, item.id],
-      { limit: READ_FIELDS_MAX },
-      signal,
-    );
-    const fields = Object.fromEntries(items.map(({ key, value }) => [key, value]));
-    return { ...item, fields, isPartial: next !== null };
-  };
-  const { items, next } = await list();
-  return { items: await Promise.all(items.map(withFields)), next };
-}
+const storedKeys = (rows) => [...new Set(rows.flatMap(({ fields }) => Object.keys(fields)))];
 
 /** The declared fields, or else those that the objects have, without the entries of collections. */
-function columnsOf(state, rows) {
-  const stored = rows.flatMap(({ fields }) => Object.keys(fields));
-  const plain = new Set(stored.filter((key) => !key.includes("/")));
-  return (state.keys.length > 0 ? state.keys : [...plain]).slice(0, COLUMNS_MAX);
-}
+const fieldsOf = (state, rows) =>
+  state.keys.length > 0 ? state.keys : storedKeys(rows).filter((key) => !key.includes("/"));
 
 /** The table, and a button for its next page. */
 function listing(source, first, change) {
   const { state, view } = source;
   if (!first.items.length && !first.next) {
-    const isAll = !view.prefix && !view.where.length;
+    const isAll = !view.prefix && !hasConditions(view);
     const none = "The class has no objects. A call that writes creates one.";
     return h("p", { class: "empty" }, isAll ? none : "No object matches.");
   }
 
   const rows = [];
   const slot = h("div", { class: "objects" });
+  const notes = h("p", { class: "omissions" });
   let cursor;
   const append = ({ items, next }) => {
     rows.push(...items);
-    const keys = columnsOf(state, rows);
+    const keys = fieldsOf(state, rows).slice(0, COLUMNS_MAX);
     const columns = ["id", ...keys.map((key) => heading(source, key, change)), "version"];
     slot.replaceChildren(
       table(
@@ -169,57 +177,91 @@ function listing(source, first, change) {
         rows.map((row) => cells(source, keys, row)),
       ),
     );
+    notes.replaceChildren(...omissions(state, rows, keys).map((note) => h("small", {}, note)));
     cursor = next;
     more.hidden = next === null;
   };
   const more = button("Show more", async () => append(await readPage(source, cursor)));
   append(first);
+  return h("div", {}, slot, more, notes);
+}
 
-  const note = `The page of an object also has the entries of ${state.collections.join(", ")}.`;
-  return h("div", {}, slot, more, state.collections.length > 0 && h("small", {}, note));
+/** Sentences about what the table with the `columns` does not show. */
+function omissions(state, rows, columns) {
+  const others = [...new Set([...state.keys, ...storedKeys(rows)])].filter(
+    (key) => !columns.includes(key),
+  );
+  const isEntry = (key) => key.includes("/") && !state.keys.includes(key);
+  const hidden = others.filter((key) => !isEntry(key));
+  const stored = others.filter(isEntry).map((key) => key.split("/")[0]);
+  const collections = [...new Set([...state.collections, ...stored])];
+  const notes = [
+    hidden.length > 0 &&
+      `${count(hidden.length, "field has", "fields have")} no column: ${hidden.join(", ")}.`,
+    collections.length > 0 && `The entries of ${collections.join(", ")} have no columns.`,
+    rows.some(({ isPartial }) => isPartial) &&
+      `The table reads only the first ${READ_FIELDS_MAX} fields of each object.`,
+    rows.some(({ omitted }) => omitted?.length) &&
+      "A cell with … has a value that is too large for the table, or is not JSON.",
+  ].filter(Boolean);
+  return notes.length > 0 ? [...notes, "The page of an object has all its fields."] : [];
 }
 
 /** The name of a column. It orders the objects by the field, and then reverses that. */
-function heading({ state, view: { where, order } }, key, change) {
-  const isSearched = where.some((condition) => condition.startsWith(`${key}~=`));
-  if (isSearched || !hasOrder(state.typeOf(key))) return key;
+function heading({ types, view: { order } }, key, change) {
+  if (!types.of(key).isOrdered || !types.queryable([key]).includes(key)) return key;
   const arrow = (order === key && " ↑") || (order === `-${key}` && " ↓");
-  const sort = () => change({ where, order: order === key ? `-${key}` : key });
+  const sort = () => change({ order: order === key ? `-${key}` : key });
   return button([key, arrow], sort, { class: "plain", "aria-label": `Order by ${key}` });
 }
 
-function cells({ name, state, signal }, keys, { id, version, fields, omitted = [], isPartial }) {
-  const versionCell = h("span", { class: "empty" }, version);
-  const cell = (key) => {
-    const type = state.typeOf(key);
-    const isStored = Object.hasOwn(fields, key);
-    const absent = h("span", { class: "empty" }, isPartial || omitted.includes(key) ? "…" : "–");
-    const value = h("span", { class: "value" }, isStored ? shown(fields[key], type) : absent);
-    const edit = async () => {
-      const saved = await editInDialog(state, ["classes", name, "objects", id], key, signal);
-      if (!saved) return;
-      value.replaceChildren(shown(saved.value, type));
-      value.classList.add("changed");
-      versionCell.textContent = saved.version;
-    };
-    const attributes = { class: "plain edit", "aria-label": `Edit ${key} of ${id}` };
-    return h("div", { class: "cell" }, value, button("✎", edit, attributes));
+/** The cells of a row. An edit reads the object again, and changes `row` accordingly. */
+function cells(source, keys, row) {
+  const { name, state, types } = source;
+  const { id } = row;
+  const version = h("span", { class: "empty" });
+  const values = keys.map(() => h("span", { class: "value" }));
+  const content = (key) => {
+    if (Object.hasOwn(row.fields, key)) return valueElement(row.fields[key], types.of(key));
+    return h("span", { class: "empty" }, row.isPartial || row.omitted?.includes(key) ? "…" : "–");
   };
+  const draw = () => {
+    keys.forEach((key, at) => {
+      const [earlier, current] = [values[at].firstChild, content(key)];
+      if (earlier && !earlier.isEqualNode(current)) values[at].classList.add("changed");
+      values[at].replaceChildren(current);
+      editors[at].hidden = !source.canEdit || row.isDeleted === true;
+    });
+    version.replaceChildren(row.version);
+    mark.replaceChildren(...(row.isDeleted ? [" ", badge("deleted", "bad deleted")] : []));
+  };
+
+  const edit = async (key) => {
+    try {
+      const saved = await editInDialog(state, ["classes", name, "objects", id], key, source.signal);
+      if (saved) row.fields[key] = saved.value;
+      draw();
+    } catch (error) {
+      if (!(error instanceof ObjectGone)) throw error;
+      notify(error);
+    }
+    const [current] = await readRows(source, [id]);
+    Object.assign(
+      row,
+      current ? { omitted: [], isPartial: false, ...current } : { isDeleted: true },
+    );
+    draw();
+    if (row.isDeleted) opener.focus();
+  };
+  const editors = keys.map((key) =>
+    button("✎", () => edit(key), { class: "plain edit", "aria-label": `Edit ${key} of ${id}` }),
+  );
   const opener = h("a", { href: href("classes", name, "objects", id), title: id }, shortId(id));
-  return [opener, ...keys.map(cell), versionCell];
+  const mark = h("span");
+  draw();
+  const fields = values.map((value, at) => h("div", { class: "cell" }, value, editors[at]));
+  return [[opener, mark], ...fields, version];
 }
 
 /** Keeps both ends of a long id: those of related objects often differ only at the end. */
 const shortId = (id) => id.replace(/^(.{8}).{19,}(.{6})$/su, "$1…$2");
-
-/** A value on one line. A text has quotes unless the field is declared as one. */
-function shown(value, type) {
-  if (typeof value === "string" && value !== "") {
-    if (constants(type)?.includes(value)) return badge(value, "active");
-    if (type.format === "date-time" && !Number.isNaN(Date.parse(value))) return time(value);
-    const text = value.slice(0, CELL_CHARS_MAX);
-    if (type.type === "string") return h("span", { title: text }, text);
-  }
-  const text = JSON.stringify(value).slice(0, CELL_CHARS_MAX);
-  return h("code", { title: text }, text);
-}

@@ -3,8 +3,10 @@
 
 import { get, path } from "./api.js";
 import { button, count, failure, h, table } from "./dom.js";
+import { valueElement } from "./values.js";
 import { needsWalk, post, walk } from "./walk.js";
 
+/** @import { FieldType, FieldTypes } from "./field-types.js" */
 /** @import { Source } from "./walk.js" */
 /** @typedef {"sum" | "avg" | "min" | "max"} FunctionName */
 /** @typedef {Record<string, unknown>} Values */
@@ -19,6 +21,18 @@ const FUNCTIONS = [
   ["max", "maximum"],
 ];
 
+/** @param {FieldType} type */
+const canBeGrouped = ({ isScalar, element }) => isScalar || element?.isScalar;
+
+/**
+ * @param {string} operation
+ * @param {FieldType} type
+ */
+const canBeComputed = (operation, { kinds, isDecimal, isOrdered }) =>
+  operation === "min" || operation === "max"
+    ? isOrdered
+    : isDecimal || kinds.includes("integer") || kinds.includes("number");
+
 /**
  * The result of a query with `count` or `aggregate`.
  * @param {Source} source
@@ -27,7 +41,7 @@ const FUNCTIONS = [
  */
 async function total(source, label, query) {
   try {
-    return await post(source, "query", query);
+    return await post(source, "query", { ...query, filter: source.view.filter });
   } catch (error) {
     if (!needsWalk(error)) throw error;
     return (await walk(source, label, query)).result;
@@ -43,10 +57,13 @@ export async function countElement(source) {
   const { name, view, signal } = source;
   if (view.prefix) return null;
   const query = { count: true };
-  const found = await get(path(["classes", name, "object-count"], { where: view.where }), signal)
-    .catch(async (error) => needsWalk(error) && (await walk(source, "Counting", query)).result)
-    // The table shows the error of a malformed condition.
-    .catch(() => null);
+  const counting = view.filter
+    ? total(source, "Counting", query)
+    : get(path(["classes", name, "object-count"], { where: view.where }), signal).catch(
+        async (error) => needsWalk(error) && (await walk(source, "Counting", query)).result,
+      );
+  // The table shows the error of a malformed condition.
+  const found = await counting.catch(() => null);
   if (!found) return null;
 
   const text = h("p", {}, found.more && "more than ", count(found.count, "object"));
@@ -60,15 +77,27 @@ export async function countElement(source) {
 /**
  * A form that groups and sums the objects by some of the fields `keys`, and the place of its
  * result. The result disappears when the user selects other objects.
+ * @param {FieldTypes} types
  * @param {string[]} keys
  * @param {() => Source} selected Returns the objects that the page shows now.
  */
-export function totalsForm(keys, selected) {
-  /** @type {(none: string) => HTMLSelectElement} */
-  const keySelect = (none) => select([["", none], ...keys.map((key) => [key, key])]);
-  const groupBy = keySelect("nothing");
-  const operation = select(FUNCTIONS);
-  const operand = keySelect("nothing");
+export function totalsForm(types, keys, selected) {
+  /** @param {(type: FieldType) => unknown} fits */
+  const keyOptions = (fits) =>
+    options([
+      ["", "nothing"],
+      ...keys.filter((key) => fits(types.of(key))).map((key) => [key, key]),
+    ]);
+  const groupBy = h("select", {}, keyOptions(canBeGrouped));
+  const operand = h("select");
+  const offerOperands = () => {
+    const chosen = operand.value;
+    operand.replaceChildren(...keyOptions((type) => canBeComputed(operation.value, type)));
+    operand.value = chosen;
+    operand.selectedIndex = Math.max(0, operand.selectedIndex);
+  };
+  const operation = h("select", { oninput: offerOperands }, options(FUNCTIONS));
+  offerOperands();
   const slot = h("div");
   let computing = new AbortController();
   const clear = () => {
@@ -86,7 +115,7 @@ export function totalsForm(keys, selected) {
     /** @type {Source} */
     const source = { ...selected(), signal, showProgress: (panel) => slot.append(panel) };
     const wanted = { groupBy: groupBy.value, operation: operation.value, operand: operand.value };
-    const result = await groupTable(source, wanted).catch(failure);
+    const result = await groupTable(source, types, wanted).catch(failure);
     if (!signal.aborted) slot.replaceChildren(result);
   };
   const form = h(
@@ -102,20 +131,16 @@ export function totalsForm(keys, selected) {
   return h("details", { class: "totals" }, summary, content);
 }
 
-/** @param {string[][]} options The value and the text of each option. */
-const select = (options) =>
-  h(
-    "select",
-    {},
-    options.map(([value, text]) => h("option", { value }, text)),
-  );
+/** @param {string[][]} all The value and the text of each option. */
+const options = (all) => all.map(([value, text]) => h("option", { value }, text));
 
 /**
  * A table of the groups, with the largest computed value or count first.
  * @param {Source} source
+ * @param {FieldTypes} types
  * @param {Wanted} wanted An empty field stands for none.
  */
-async function groupTable(source, { groupBy, operation, operand }) {
+async function groupTable(source, types, { groupBy, operation, operand }) {
   if (source.view.prefix) {
     throw new Error("Totals cannot select objects by their ids. Clear the beginning of the id.");
   }
@@ -128,13 +153,15 @@ async function groupTable(source, { groupBy, operation, operand }) {
   const { groups } = await total(source, "Computing", { aggregate });
   if (!groups.length) return h("p", { class: "empty" }, "No object matches.");
 
-  // `parse` has kept the text of each number that a double would round.
-  /** @param {unknown} value */
-  const cell = (value) => h("code", {}, JSON.stringify(value));
+  /** @type {(values: Values | undefined, key: string) => HTMLElement} */
+  const cell = (values, key) => {
+    const type = types.of(key);
+    return valueElement(values?.[key], type.isScalar ? type : (type.element ?? type));
+  };
   const rows = groups.map((group) => [
-    ...keys.map((key) => cell(group.key[key])),
-    cell(group.count),
-    ...operands.map((key) => cell(group[operation]?.[key])),
+    ...keys.map((key) => cell(group.key, key)),
+    h("code", {}, group.count),
+    ...operands.map((key) => cell(group[operation], key)),
   ]);
   return table("Totals", [...keys, "count", ...computed], rows);
 }

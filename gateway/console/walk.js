@@ -16,7 +16,7 @@ const PASSING_STATUSES = new Set([429, 502, 503, 504]);
  * The objects that the user has selected.
  * @typedef {object} Source
  * @property {string} name The class.
- * @property {{ prefix: string, where: string[], order: string }} view
+ * @property {import("./conditions.js").Selection} view
  * @property {AbortSignal} signal
  * @property {(panel: HTMLElement) => void} showProgress Puts the progress of a walk on the page.
  */
@@ -33,6 +33,9 @@ const PASSING_STATUSES = new Set([429, 502, 503, 504]);
  */
 export const needsWalk = (error) =>
   error instanceof ApiError && ["invalid", "deadline"].includes(error.problem.code);
+
+/** @param {Source["view"]} view */
+export const hasConditions = ({ where, filter }) => where.length > 0 || filter !== undefined;
 
 /** @param {unknown} error */
 const isPassing = (error) =>
@@ -120,6 +123,7 @@ class Progress {
  * @returns {Promise<Step>}
  */
 export async function walk(source, label, query, cursor) {
+  const filtered = { ...query, filter: source.view.filter };
   const progress = new Progress(label);
   source.showProgress(progress.element);
   const ended = new AbortController();
@@ -131,7 +135,7 @@ export async function walk(source, label, query, cursor) {
       await progress.running();
       try {
         /** @type {Step} */
-        const step = await post(source, "walk", { query, cursor });
+        const step = await post(source, "walk", { query: filtered, cursor });
         if (step.next === null || step.result?.items?.length) return step;
         cursor = step.next;
         progress.advance(step.examined);
@@ -173,6 +177,8 @@ async function measure(source, progress) {
 export async function findPage(source, { fields, limit }, cursor) {
   const { name, view, signal } = source;
   if (typeof cursor === "object") return walkPage(source, fields, limit, cursor);
+  // The listing of objects takes no filter.
+  if (view.filter) return walkPage(source, fields, limit, {});
   try {
     const url = path(["classes", name, "objects"], { ...view, field: fields, cursor, limit });
     return await get(url, signal);
@@ -214,5 +220,5 @@ async function walkPage(source, fields, limit, { cursor, skipped = 0 }) {
  * The table leaves the values that are not JSON to the page of their object.
  * @param {Result} result
  */
-const itemsOf = ({ items = [] }) =>
+export const itemsOf = ({ items = [] }) =>
   items.map((item) => ({ ...item, omitted: Object.keys(item.bytes ?? {}) }));

@@ -9,8 +9,8 @@ const LINES_AT_FIRST = 200;
 /** Older lines are removed. Also the most that the gateway returns at once. */
 const LINES_MAX = 1000;
 
-export function logs({ name, signal }) {
-  const empty = h("p", { class: "empty" }, "No output yet. New lines appear here.");
+export async function logs({ name, signal }) {
+  const empty = h("p", { class: "empty", hidden: true }, "No output yet. New lines appear here.");
   const lines = h("ol", { class: "lines", tabindex: 0, "aria-label": "Output" });
   const append = (line) => {
     empty.hidden = true;
@@ -20,7 +20,10 @@ export function logs({ name, signal }) {
     if (isAtEnd) lines.scrollTop = lines.scrollHeight;
   };
   const show = (event, data) => {
-    if (event === "open") lines.replaceChildren(); // each stream begins with the newest lines
+    if (event === "open") {
+      lines.replaceChildren(); // each stream begins with the newest lines
+      empty.hidden = false;
+    }
     if (event === "message") append(lineItem(name, data));
     if (event === "gap") append(h("li", { class: "host" }, "Some lines are missing here."));
   };

@@ -1,6 +1,6 @@
 // Grids: which hosts store the objects of which classes.
 
-import { get, path, send } from "./api.js";
+import { get, path } from "./api.js";
 import {
   badge,
   button,
@@ -19,23 +19,52 @@ import {
   update,
   words,
 } from "./dom.js";
+import { ChangedMeanwhile, writeAdmin } from "./write.js";
 
 const REFRESH_MS = 2000;
-const NEW_GRID = { replicas: 3, selector: [], classes: [] };
+/** With this many replicas, a grid survives the loss of a host. */
+const TOLERANT_REPLICAS = 3;
 
 const readGrids = async (signal) => (await get(path(["cluster", "grids"]), signal)).items;
-const change = (method, name, body) => send(method, path(["cluster", "grids", name]), { body });
+const readGrid = async (name) => (await readGrids()).find((item) => item.name === name);
+
+/** The settings that can change, as a text to compare; undefined if there is no such grid. */
+const settingsOf = (grid) =>
+  grid && JSON.stringify([grid.replicas, ...[grid.selector, grid.classes].map(asSet)]);
+const asSet = (list) => [...new Set(list)].sort();
+
+/** Gives a grid the settings `wanted` if it still has those of `seen`. Undefined is no grid. */
+function change(method, name, seen, wanted) {
+  const has = async (grid) => settingsOf(await readGrid(name)) === settingsOf(grid);
+  return writeAdmin(method, path(["cluster", "grids", name]), {
+    body: wanted,
+    subject: `the grid ${name}`,
+    isAsSeen: () => has(seen),
+    hasTakenEffect: () => has(wanted),
+  });
+}
+
+/** The replicas for a new grid: one, unless enough `hosts` match its selector. */
+function defaultReplicas(hosts, selector) {
+  const matches = ({ state, labels = [], reserved_for: reserved }) =>
+    state !== "draining" &&
+    selector.every((label) => labels.includes(label)) &&
+    (!reserved || selector.includes(reserved));
+  return hosts.filter(matches).length >= TOLERANT_REPLICAS ? TOLERANT_REPLICAS : 1;
+}
 
 /** The list of grids, and a form that creates one. */
 export async function grids({ signal, reload }) {
   const content = h("div");
   const read = async () => update(content, gridTable(await readGrids(signal)));
-  await read();
+  const [{ hosts }] = await Promise.all([get(path(["cluster"]), signal), read()]);
 
   const name = textInput({ required: true, pattern: "[A-Za-z][A-Za-z0-9_\\-]{0,63}" });
   const partitions = h("input", { type: "number", required: true, min: 1, max: 256, value: 16 });
   const create = async (settings) => {
-    await change("PUT", name.value, { ...settings, partitions: partitions.valueAsNumber });
+    if (await readGrid(name.value)) throw new Error(`The grid ${name.value} exists already.`);
+    const wanted = { ...settings, partitions: partitions.valueAsNumber };
+    await change("PUT", name.value, undefined, wanted);
     notify(`A class can now have grid = "${name.value}" in its manifest.`);
     await reload();
   };
@@ -45,10 +74,13 @@ export async function grids({ signal, reload }) {
     refresh(signal, REFRESH_MS, read),
     content,
     h("h2", {}, "New grid"),
-    settingsForm(NEW_GRID, "Create", create, [
-      field("Name", "letters, digits, _ and -", name),
-      field("Partitions", "cannot change later", partitions),
-    ]),
+    settingsForm({ selector: [], classes: [] }, "Create", create, {
+      moreFields: [
+        field("Name", "letters, digits, _ and -", name),
+        field("Partitions", "cannot change later", partitions),
+      ],
+      replicasFor: (selector) => defaultReplicas(hosts, selector),
+    }),
   ];
 }
 
@@ -61,7 +93,18 @@ export async function gridPage({ name, signal, reload }) {
     update(content, gridFacts(found));
     return found;
   };
-  const grid = await read();
+  /** The settings on which the user has based the form. */
+  let grid = await read();
+  const write = async (method, wanted) => {
+    try {
+      await change(method, name, grid, wanted);
+    } catch (error) {
+      if (!(error instanceof ChangedMeanwhile)) throw error;
+      grid = await read();
+      const advice = "Its current settings are shown above. Try again to go ahead anyway.";
+      throw new Error(`${error.message} ${advice}`, { cause: error });
+    }
+  };
 
   const save = async (settings) => {
     const { selector } = settings;
@@ -69,13 +112,13 @@ export async function gridPage({ name, signal, reload }) {
     const moves = selector.toSorted().join() !== grid.selector.join();
     if (moves && !(await confirmed(`Move the objects of ${name} to ${target}?`, "Move"))) return;
 
-    await change("PATCH", name, settings);
+    await write("PATCH", settings);
     notify(`${name} has changed.`);
     await reload();
   };
   const remove = async () => {
     if (!(await confirmed(`Remove the grid ${name}?`, "Remove"))) return;
-    await change("DELETE", name);
+    await write("DELETE");
     location.hash = href("grids");
   };
 
@@ -113,10 +156,14 @@ function gridTable(items) {
   return table("Grids", columns, items.map(row));
 }
 
-function gridFacts({ partitions, deployed, hosts, leaving_hosts: leaving }) {
+function gridFacts(grid) {
+  const { partitions, deployed, hosts, leaving_hosts: leaving } = grid;
   const ids = (list) => list.map((id) => h("p", {}, h("code", {}, id)));
   return facts([
     ["Partitions", partitions],
+    ["Replicas", grid.replicas],
+    ["Selector", grid.selector.join(", ") || "all unreserved hosts"],
+    ["Classes", grid.classes.join(", ")],
     ["Deployed classes", deployed],
     ["Hosts", hosts.length ? ids(hosts) : badge("none", "bad")],
     leaving.length > 0 && ["Still has replicas on", ids(leaving)],
@@ -126,14 +173,19 @@ function gridFacts({ partitions, deployed, hosts, leaving_hosts: leaving }) {
 const textInput = (attributes) =>
   h("input", { autocomplete: "off", spellcheck: "false", ...attributes });
 
-/** A form with the settings that can change, below `moreFields`. `action` gets their values. */
-function settingsForm(grid, label, action, moreFields = []) {
+/**
+ * A form with the settings that can change, below `moreFields`. `action` gets their values. With
+ * `replicasFor`, the replicas follow the selector until the user enters a number.
+ */
+function settingsForm(grid, label, action, { moreFields, replicasFor } = {}) {
   const replicas = h("input", { type: "number", required: true, min: 1, max: 7, step: 2 });
   const selector = textInput({ placeholder: "such as tenant=acme" });
   const classes = textInput({ required: true, placeholder: "such as Order, Acme*" });
-  replicas.value = grid.replicas;
+  replicas.defaultValue = grid.replicas ?? replicasFor(grid.selector);
   selector.value = grid.selector.join(", ");
   classes.value = grid.classes.join(", ");
+  const suggest = () => (replicas.defaultValue = replicasFor(words(selector.value)));
+  if (replicasFor) selector.addEventListener("input", suggest);
 
   const submitter = h("button", { class: "primary" }, label);
   const result = h("div");
@@ -156,7 +208,7 @@ function settingsForm(grid, label, action, moreFields = []) {
     "form",
     { onsubmit: submit },
     moreFields,
-    field("Replicas", "1, 3, 5 or 7", replicas),
+    field("Replicas", "1, 3, 5 or 7, each on its own host; 3 survive the loss of a host", replicas),
     field("Selector", "labels that its hosts must have; empty for all unreserved hosts", selector),
     field("Classes", "that may be deployed to it", classes),
     submitter,

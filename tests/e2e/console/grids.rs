@@ -1,6 +1,7 @@
 //! The labels of hosts, and the forms for grids.
 
 use oprc_tests::{Kind, Server, WebPage, review_page, run};
+use serde_json::json;
 
 #[test]
 #[ignore = "needs Chromium"]
@@ -24,15 +25,26 @@ fn grid_is_created_moved_and_removed() {
         page.fill("Name", "acme").await;
         page.fill("Selector", "tenant=acme").await;
         page.fill("Classes", "Acme* Billing").await;
-        page.click("button", "Create").await;
-        page.see(".answer.bad", "needs 3 replicas").await;
-        page.fill("Replicas", "1").await;
+        // The cluster has one host, so the default is one replica.
         page.click("button", "Create").await;
         page.see(".notice", "in its manifest").await;
         page.see("td", "Acme*, Billing").await;
 
         page.click("td a", "acme").await;
         page.see("h1", "Grid acme").await;
+        page.fill("Replicas", "3").await;
+        page.click("button", "Save").await;
+        page.see(".answer.bad", "needs 3 replicas").await;
+        page.fill("Replicas", "1").await;
+
+        // The form would undo the change of another administrator.
+        let (http, grid) = (server.http(), "/api/v1/cluster/grids/acme");
+        let theirs = json!({ "classes": ["Theirs"] });
+        http.patch(grid).json(&theirs).send().await.expect(200);
+        page.click("button", "Save").await;
+        page.see(".answer.bad", "changed meanwhile").await;
+        page.see("dd", "Theirs").await;
+
         page.fill("Selector", "tenant=acme, disk=ssd").await;
         page.click("button", "Save").await;
         page.click("dialog button", "Move").await;

@@ -1,6 +1,6 @@
 import { MethodError } from "oprc-sdk";
 
-export const TEXT_LENGTH_MAX = 200;
+import { problemOf } from "./text";
 
 export type Column = "todo" | "doing" | "done";
 /** A file in the bucket. */
@@ -26,10 +26,9 @@ export function fileOf(card: Card, key: string): Attachment {
   return file;
 }
 
-/** Returns a title or name, or throws if it is empty or too long. oprc has checked its type. */
+/** Returns a trimmed title or name. Throws if it is blank or too long. */
 export function checked(text: string): string {
-  if (text === "" || text.length > TEXT_LENGTH_MAX) {
-    throw new MethodError(`Please write 1 to ${TEXT_LENGTH_MAX} characters.`);
-  }
-  return text;
+  const problem = problemOf(text);
+  if (problem) throw new MethodError(problem);
+  return text.trim();
 }

@@ -1,12 +1,16 @@
 import type { ChatMessage } from "oprc-client/ai";
 import {
   type Access,
+  cancelTask,
+  cancelTimer,
   config,
   context,
+  count,
   deleteObject,
   emit,
   FieldMap,
   find,
+  message,
   MethodError,
   remote,
   socket,
@@ -19,12 +23,20 @@ import { type Attachment, type Card, checked, type Column, fileOf, newCard } fro
 import { answer } from "./model";
 import { verifiedDelivery } from "./webhook";
 
+/**
+ * The time after which removed cards and unfinished uploads are deleted. The page gives up an
+ * upload sooner, so no file reaches the bucket after its deletion.
+ */
+const CLEANUP_MS = 3_600_000;
+
 /** One private board. Users reach only the public methods, and only if `authorize` agrees. */
 export class Board {
   title = "";
   owner?: string;
   members = new Set<string>();
   cards = new FieldMap<Card>();
+  /** The ids of the removed cards. They can be restored until `purgeCard` deletes them. */
+  removed = new Set<string>();
   /** When each delivery of the webhook has arrived, by its id. */
   deliveries = new FieldMap<Date>();
 
@@ -37,17 +49,28 @@ export class Board {
   }
 
   /**
-   * Returns the boards of the user.
+   * Returns up to `limit` boards of the user whose titles have the words in `search`.
    * @public
    * @readonly
    */
-  static mine() {
+  static mine(search = "", limit?: number) {
     const { items } = find(Board, {
       where: { members: { has: context.user.id } },
+      filter: { title: { search } },
       order: { title: "asc" },
       fields: ["title"],
+      limit,
     });
     return items.map(({ id, fields }) => ({ id, title: fields.title }));
+  }
+
+  /**
+   * Returns whether a board exists and has the user as a member.
+   * @public
+   * @readonly
+   */
+  static isMine(id: string): boolean {
+    return count(Board, { ids: [id], where: { members: { has: context.user.id } } }) > 0;
   }
 
   /** @public @readonly */
@@ -57,7 +80,13 @@ export class Board {
       title: this.title,
       owner: this.owner,
       members: [...this.members].map((id) => ({ id, isOnline: online.has(id) })),
-      cards: [...this.cards.values()].toSorted((a, b) => +a.createdAt - +b.createdAt),
+      cards: [...this.cards.values()]
+        .map((card) => ({
+          ...card,
+          files: card.files.filter((file) => file.isUploaded),
+          isRemoved: this.removed.has(card.id),
+        }))
+        .toSorted((a, b) => +a.createdAt - +b.createdAt),
     };
   }
 
@@ -80,10 +109,28 @@ export class Board {
   }
 
   /** @public */
+  leave(): void {
+    this.removeMember(context.user.id);
+  }
+
+  /** @public */
   addCard(title: string): Card {
     const card = newCard(title, context.user.id);
     this.cards.set(card.id, card);
     return card;
+  }
+
+  /**
+   * Replaces the title `seen`. Fails if the card has another title by now, so that nobody
+   * overwrites an edit without having seen it.
+   * @public
+   */
+  renameCard(id: string, title: string, seen: string): void {
+    const card = this.#card(id);
+    if (card.title !== seen && card.title !== title) {
+      throw new MethodError(`Someone has changed the title to “${card.title}”.`);
+    }
+    this.cards.set(id, { ...card, title: checked(title) });
   }
 
   /** @public */
@@ -93,6 +140,20 @@ export class Board {
 
   /** @public */
   removeCard(id: string): void {
+    if (!this.cards.has(id)) return;
+    this.removed.add(id);
+    timer<Board>(`purge/${id}`, { delay: CLEANUP_MS }).purgeCard(id);
+  }
+
+  /** @public */
+  restoreCard(id: string): void {
+    if (!this.cards.has(id)) throw new MethodError("This card was removed too long ago.");
+    this.removed.delete(id);
+    cancelTimer(`purge/${id}`);
+  }
+
+  purgeCard(id: string): void {
+    if (!this.removed.delete(id)) return;
     const { files } = this.#card(id);
     if (files.length > 0) task(Board.deleteFiles)(files);
     this.cards.delete(id);
@@ -104,6 +165,14 @@ export class Board {
     timer<Board>(id, { at }).markDue(id, at);
   }
 
+  /** @public */
+  clearReminder(id: string): void {
+    const card = this.#card(id);
+    delete card.reminder;
+    this.cards.set(id, card);
+    cancelTimer(id);
+  }
+
   markDue(id: string, at: Date): void {
     const card = this.cards.get(id);
     // The card may be gone, or have another reminder by now.
@@ -112,13 +181,15 @@ export class Board {
   }
 
   /**
-   * Returns a URL to which the page uploads the file, before it calls `finishUpload`.
+   * Returns a URL to which the page uploads the file, before it calls `finishUpload` or
+   * `cancelUpload`. A timer cancels the upload if the page does neither.
    * @public
    */
   async startUpload(id: string, name: string, bytes: number) {
     const card = this.#card(id);
     const file = { key: crypto.randomUUID(), name: checked(name), isUploaded: false };
     this.cards.set(id, { ...card, files: [...card.files, file] });
+    timer<Board>(`upload/${file.key}`, { delay: CLEANUP_MS }).cancelUpload(id, file.key);
     return { key: file.key, url: await bucket.uploadUrl(file, bytes) };
   }
 
@@ -127,6 +198,24 @@ export class Board {
     const card = this.#card(id);
     fileOf(card, key).isUploaded = true;
     this.cards.set(id, card);
+    cancelTimer(`upload/${key}`);
+  }
+
+  /**
+   * Deletes a file unless its upload has finished, also from a removed card.
+   * @public
+   */
+  cancelUpload(id: string, key: string): void {
+    const card = this.cards.get(id);
+    const file = card?.files.find((candidate) => candidate.key === key);
+    if (card && file && !file.isUploaded) this.#detach(card, file);
+    cancelTimer(`upload/${key}`);
+  }
+
+  /** @public */
+  removeFile(id: string, key: string): void {
+    const card = this.#card(id);
+    this.#detach(card, fileOf(card, key));
   }
 
   /** @public @readonly */
@@ -136,18 +225,36 @@ export class Board {
 
   /** @public */
   summarize(messages: ChatMessage[]): void {
-    task(Board.writeSummary)(this.view().cards, messages);
+    const cards = this.view().cards.filter((card) => !card.isRemoved);
+    task(Board.writeSummary, { key: `summary/${context.user.id}` })(cards, messages);
+  }
+
+  /** @public */
+  cancelSummary(): void {
+    cancelTask(`summary/${context.user.id}`);
   }
 
   /** A task: it runs beside the board, and the user who has started it gets its output. */
   static async writeSummary(cards: Card[], messages: ChatMessage[]): Promise<void> {
-    for await (const chunk of await answer(cards, messages)) emit("ui", chunk);
+    for await (const chunk of answer(cards, messages)) emit("ui", chunk);
   }
 
   /** @public */
   delete(): void {
-    task(Board.deleteFiles)([...this.cards.values()].flatMap((card) => card.files));
+    const files = [...this.cards.values()].flatMap((card) => card.files);
+    task(Board.deleteFiles)(files);
+    // A running upload can end after this deletion. A board's timers end with the board, so a
+    // message to an unused id deletes these files again later.
+    const running = files.filter((file) => !file.isUploaded);
+    if (running.length > 0) {
+      message<Board>("Board", crypto.randomUUID(), { delay: CLEANUP_MS }).sweep(running);
+    }
     deleteObject({ erase: true });
+  }
+
+  sweep(files: Attachment[]): void {
+    task(Board.deleteFiles)(files);
+    deleteObject();
   }
 
   static async deleteFiles(files: Attachment[]): Promise<void> {
@@ -184,7 +291,12 @@ export class Board {
 
   #card(id: string): Card {
     const card = this.cards.get(id);
-    if (!card) throw new MethodError("This card was removed.");
+    if (!card || this.removed.has(id)) throw new MethodError("This card was removed.");
     return card;
+  }
+
+  #detach(card: Card, file: Attachment): void {
+    this.cards.set(card.id, { ...card, files: card.files.filter(({ key }) => key !== file.key) });
+    task(Board.deleteFiles)([file]);
   }
 }

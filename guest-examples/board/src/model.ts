@@ -1,11 +1,20 @@
 import { createOpenAICompatible } from "@ai-sdk/openai-compatible";
-import { convertToModelMessages, streamText, toUIMessageStream, type UIMessage } from "ai";
+import {
+  convertToModelMessages,
+  streamText,
+  toUIMessageStream,
+  type UIMessage,
+  type UIMessageChunk,
+} from "ai";
 import { config } from "oprc-sdk";
 
 import type { Card } from "./card";
 
-/** Asks a language model about the cards, and returns its answer as chunks for `useChat`. */
-export async function answer(cards: Card[], messages: UIMessage[]) {
+/** Asks a language model about the cards, and yields its answer as chunks for `useChat`. */
+export async function* answer(
+  cards: Card[],
+  messages: UIMessage[],
+): AsyncGenerator<UIMessageChunk> {
   const provider = createOpenAICompatible({
     name: "model",
     baseURL: config("MODEL_URL")!,
@@ -16,7 +25,12 @@ export async function answer(cards: Card[], messages: UIMessage[]) {
     model: provider(config("MODEL")!),
     instructions: ["Answer briefly about the kanban board with these cards.", ...lines].join("\n"),
     messages: await convertToModelMessages(messages),
+    timeout: 1000 * Number(config("MODEL_TIMEOUT_SECONDS")),
   });
   // The provider's own message can show a part of the API key.
-  return toUIMessageStream({ stream, onError: () => "The model did not answer." });
+  const chunks = toUIMessageStream({ stream, onError: () => "The model did not answer." });
+  for await (const chunk of chunks) {
+    // The timeout aborts the stream, and `useChat` would take that for the end of the answer.
+    yield chunk.type === "abort" ? { type: "error", errorText: "The model took too long." } : chunk;
+  }
 }

@@ -3,9 +3,9 @@ import { config } from "oprc-sdk";
 import { Webhook } from "standardwebhooks";
 import * as z from "zod";
 
-import { TEXT_LENGTH_MAX } from "./card";
+import { problemOf } from "./text";
 
-const Payload = z.object({ board: z.uuid(), title: z.string().min(1).max(TEXT_LENGTH_MAX) });
+const Payload = z.object({ board: z.uuid(), title: z.string().refine((text) => !problemOf(text)) });
 
 /** Returns nothing if the signature is wrong or old, or the payload has another shape. */
 export async function verifiedDelivery(request: Request) {

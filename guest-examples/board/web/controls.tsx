@@ -1,6 +1,7 @@
-import { type SubmitEvent, useEffect, useState } from "react";
+import type { ComponentProps, MouseEvent, SubmitEvent } from "react";
 
-import { explain } from "./failure";
+import { problemOf } from "../src/text";
+import { attempt } from "./actions";
 
 export function Avatar({ user }: { user: string }) {
   const letters = [...user];
@@ -12,41 +13,40 @@ export function Avatar({ user }: { user: string }) {
   );
 }
 
-/** One line of text, which the enter key submits. */
-export function TextForm({ label, onSubmit }: { label: string; onSubmit(text: string): unknown }) {
-  function submit(event: SubmitEvent<HTMLFormElement>) {
+/** An input for a title or name. Its form refuses a text that the class would refuse. */
+export function TextInput(props: ComponentProps<"input">) {
+  return (
+    <input
+      name="text"
+      autoComplete="off"
+      required
+      onInput={({ currentTarget: input }) => input.setCustomValidity(problemOf(input.value) ?? "")}
+      {...props}
+    />
+  );
+}
+
+/** One line of text, which the enter key submits. The text returns if its call fails. */
+export function TextForm(props: { label: string; onSubmit(text: string): Promise<unknown> }) {
+  const { label, onSubmit } = props;
+
+  async function submit(event: SubmitEvent<HTMLFormElement>) {
     event.preventDefault();
-    onSubmit(String(new FormData(event.currentTarget).get("text")).trim());
-    event.currentTarget.reset();
+    const input = event.currentTarget.querySelector("input")!;
+    const typed = input.value.trim();
+    input.value = "";
+    const isSaved = await attempt(onSubmit(typed), { typed });
+    if (!isSaved) input.value ||= typed;
   }
 
   return (
     <form onSubmit={submit}>
-      <input
-        name="text"
-        aria-label={label}
-        placeholder={`+ ${label}`}
-        autoComplete="off"
-        required
-      />
+      <TextInput aria-label={label} placeholder={`+ ${label}`} />
     </form>
   );
 }
 
-/** Shows the last failure of any action on the page, such as the text of a `MethodError`. */
-export function Failures() {
-  const [failure, setFailure] = useState<Error>();
-  useEffect(() => {
-    const show = (event: PromiseRejectionEvent) => setFailure(event.reason);
-    addEventListener("unhandledrejection", show);
-    return () => removeEventListener("unhandledrejection", show);
-  }, []);
-  if (!failure) return null;
-
-  return (
-    <p role="alert">
-      {explain(failure)}
-      <button onClick={() => setFailure(undefined)}>Dismiss</button>
-    </p>
-  );
+/** The first click can remove its button, and the second would hit the button in its place. */
+export function ignoreDoubleClick(event: MouseEvent): void {
+  if (event.detail > 1) event.stopPropagation();
 }

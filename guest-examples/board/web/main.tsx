@@ -1,16 +1,22 @@
-import { useLive } from "oprc-client/react";
-import { StrictMode, useSyncExternalStore } from "react";
+import { pendingCalls } from "oprc-client";
+import { useLiveList } from "oprc-client/react";
+import { StrictMode, useState, useSyncExternalStore } from "react";
 import { createRoot } from "react-dom/client";
 import { AuthProvider, useAuth } from "react-oidc-context";
 
 import { app, users } from "./app";
 import { BoardPage } from "./board";
-import { Avatar, Failures, TextForm } from "./controls";
+import { Avatar, TextForm } from "./controls";
 import { explain } from "./failure";
+import { Notices } from "./notices";
+
+const BOARDS_PER_PAGE = 50;
 
 function Page() {
   const auth = useAuth();
-  if (auth.user && auth.isAuthenticated) return <Workspace me={auth.user.profile.sub} />;
+  // The workspace stays when the token expires, because it may have unsaved changes.
+  const me = auth.user?.profile.sub;
+  if (me) return <Workspace key={me} me={me} />;
   if (auth.isLoading) return null;
 
   const signIn = () => auth.signinRedirect({ prompt: "login", state: location.hash });
@@ -26,7 +32,6 @@ function Page() {
 }
 
 function Workspace({ me }: { me: string }) {
-  const { data: boards, error } = useLive(app.Board.mine);
   const openId = useSyncExternalStore(onHashChange, () => location.hash.slice(1));
 
   async function create(title: string) {
@@ -36,6 +41,9 @@ function Workspace({ me }: { me: string }) {
   }
 
   async function signOut() {
+    const unsaved = pendingCalls(app);
+    if (unsaved.length > 0 && !confirm("Sign out, and lose the unsaved changes?")) return;
+    for (const call of unsaved) call.discard();
     await users.removeUser();
     location.assign("/");
   }
@@ -44,24 +52,50 @@ function Workspace({ me }: { me: string }) {
     <div className="workspace">
       <nav>
         <strong className="logo">Board</strong>
-        {boards?.map(({ id, title }) => (
-          <a key={id} href={`#${id}`} aria-current={id === openId}>
-            {title}
-          </a>
-        ))}
+        <BoardList openId={openId} />
         <TextForm label="New board" onSubmit={create} />
         <footer>
           <Avatar user={me} /> {me}
           <button onClick={signOut}>Sign out</button>
         </footer>
       </nav>
-      {boards?.some(({ id }) => id === openId) ? (
-        <BoardPage key={openId} board={app.Board(openId)} me={me} />
+      {openId ? (
+        <BoardPage key={openId} id={openId} me={me} />
       ) : (
-        <main className="notice">{boards ? "Choose a board, or create one." : explain(error)}</main>
+        <main className="notice">Choose a board, or create one.</main>
       )}
-      <Failures />
+      <Notices />
     </div>
+  );
+}
+
+function BoardList({ openId }: { openId: string }) {
+  const [search, setSearch] = useState("");
+  const { items, hasMore, loadMore, error, loadError } = useLiveList(
+    app.Board.mine,
+    BOARDS_PER_PAGE,
+    search,
+  );
+
+  return (
+    <>
+      <input
+        type="search"
+        aria-label="Find a board"
+        placeholder="Find a board"
+        maxLength={64}
+        onChange={({ target }) => setSearch(target.value)}
+      />
+      <div className="boards">
+        {items.map(({ id, title }) => (
+          <a key={id} href={`#${id}`} aria-current={id === openId}>
+            {title}
+          </a>
+        ))}
+        {hasMore && <button onClick={loadMore}>Show more</button>}
+        {explain(error ?? loadError)}
+      </div>
+    </>
   );
 }
 

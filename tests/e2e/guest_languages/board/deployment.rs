@@ -1,11 +1,12 @@
 //! The board on three hosts and two gateways, with its provider, its model and an S3 server.
 
 use std::fs;
+use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use oprc_tests::{
-    Class, Cli, Cluster, Http, PATIENCE, Plan, Process, Proxy, free_port, require, tool_dir,
+    Class, Cli, Cluster, Http, Minio, PATIENCE, Plan, Process, Proxy, eventually, free_port,
     within, write_secret,
 };
 
@@ -17,32 +18,42 @@ pub(super) struct Deployment {
     pub(super) balancer: Proxy,
     /// The origins of the page: at gateway 0, and behind the balancer.
     pub(super) sites: [String; 2],
-    project: PathBuf,
-    s3_port: u16,
-    _services: [Process; 2],
+    pub(super) bucket: Minio,
+    /// The pages and the class reach the bucket through this proxy.
+    pub(super) bucket_link: Proxy,
+    /// The class reaches the model through this proxy.
+    pub(super) model_link: Proxy,
+    pub(super) project: PathBuf,
+    _provider_and_model: Process,
 }
 
 impl Deployment {
     /// Deploys a copy of the example that is built already, and changes the ports in its manifest.
     pub(super) async fn start(project: &Path) -> Self {
         let port = free_port();
-        let s3_port = free_port();
         let root_key = Cli::run(&["key", "token"], project, &[], None).await.ok();
         let cluster = start_cluster(project, port, root_key.trim()).await;
 
         let balancer = Proxy::to(cluster.gateway(1).address().port()).await;
         let sites = [cluster.gateway(0).address().port(), balancer.port]
             .map(|port| format!("http://board.localhost:{port}"));
-        let services = [
-            start_provider_and_model(project, port, &sites).await,
-            start_s3(project, s3_port).await,
-        ];
+        let provider_and_model = start_provider_and_model(project, port, &sites).await;
+        let model_link = Proxy::to(port).await;
+        let bucket = Minio::start("attachments", project).await;
+        let bucket_link = Proxy::to(bucket.port).await;
 
+        // The class sends no requests to the provider, so the manifest allows only the model.
         let manifest = fs::read_to_string(project.join("oprc.toml"))
             .unwrap()
-            .replace(":3000", &format!(":{port}"))
-            .replace(":3001", &format!(":{s3_port}"));
-        let secrets = format!("S3_SECRET = \"any\"\nWEBHOOK_SECRET = \"{WEBHOOK_SECRET}\"");
+            .replace(":3000/v1", &format!(":{}/v1", model_link.port))
+            .replace(":3000\",", &format!(":{}\",", model_link.port))
+            .replace(":3000\"", &format!(":{port}\""))
+            .replace(":3001", &format!(":{}", bucket_link.port))
+            .replace("\"local\"", &format!("\"{}\"", Minio::KEY_ID));
+        let secrets = format!(
+            "S3_SECRET = \"{}\"\nWEBHOOK_SECRET = \"{WEBHOOK_SECRET}\"",
+            Minio::SECRET
+        );
         let manifest = manifest.replace("[class.config]", &format!("[class.config]\n{secrets}"));
         fs::write(project.join("oprc.toml"), manifest).unwrap();
 
@@ -62,9 +73,11 @@ impl Deployment {
             cluster,
             balancer,
             sites,
+            bucket,
+            bucket_link,
+            model_link,
             project: project.to_owned(),
-            s3_port,
-            _services: services,
+            _provider_and_model: provider_and_model,
         }
     }
 
@@ -92,11 +105,17 @@ impl Deployment {
         String::from_utf8_lossy(&done.stdout).trim().to_owned()
     }
 
-    pub(super) async fn files_in_bucket(&self) -> usize {
-        let listing = Http::to(self.s3_port).get("/attachments").send().await.ok();
-        String::from_utf8_lossy(&listing.body)
-            .matches("<Key>")
-            .count()
+    pub(super) async fn set_model_timeout(&self, seconds: u32) {
+        let value = format!("MODEL_TIMEOUT_SECONDS={seconds}");
+        let command = ["class", "config", "set", "Board", &value];
+        self.cluster.cli(&command).await.ok();
+    }
+
+    pub(super) async fn wait_for_an_empty_bucket(&self) {
+        eventually("the bucket is empty", || {
+            ready((self.bucket.files() == 0).then_some(()))
+        })
+        .await;
     }
 }
 
@@ -123,16 +142,6 @@ async fn start_provider_and_model(project: &Path, port: u16, sites: &[String]) -
         &project.join("services.log"),
     );
     wait_for(&Http::to(port), "/jwks").await;
-    process
-}
-
-/// Not an [`oprc_tests::S3Server`]: moto takes presigned URLs only while it checks no signatures.
-async fn start_s3(project: &Path, port: u16) -> Process {
-    let program = require("moto", tool_dir("moto")).join("bin/moto_server");
-    let args = [format!("--port={port}")];
-    let process = Process::spawn_as(None, &[], "moto", &program, &args, &project.join("s3.log"));
-    wait_for(&Http::to(port), "/").await;
-    Http::to(port).put("/attachments").send().await.expect(200);
     process
 }
 

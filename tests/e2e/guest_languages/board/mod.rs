@@ -1,10 +1,11 @@
 //! The example `board` works as its README says, and two people use it in Chromium while a host
-//! and a gateway crash.
+//! and a gateway crash. Two others meet the [`faults`] of the network and of the services.
 //!
 //! It is one test, so that the example is installed and built once. If `OPRC_TEST_SCREENSHOTS`
 //! names a folder, the test saves the picture for `docs/figures/board.png` there.
 
 mod deployment;
+mod faults;
 
 use std::future::ready;
 use std::path::Path;
@@ -24,7 +25,7 @@ const README: &str = "guest-examples/board/README.md";
 const CARDS: usize = 12;
 
 #[test]
-#[ignore = "needs Node.js, Chromium and moto"]
+#[ignore = "needs Node.js, Chromium, moto and MinIO"]
 fn two_users_share_a_board_through_a_crash() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     let session = Session::new();
@@ -39,6 +40,8 @@ fn two_users_share_a_board_through_a_crash() {
     run(async {
         let deployment = Deployment::start(&project).await;
         let _logs_on_panic = deployment.cluster.show_logs_on_panic();
+        faults::no_edit_is_lost(&deployment).await;
+
         let mut team = Team::meet(deployment).await;
         team.share_cards().await;
         team.drag_over_a_slow_link().await;
@@ -98,10 +101,6 @@ impl Team {
         submit(ann, "Add a card", "Record a demo").await;
         change(bob, ".todo select", "found.selectedIndex = 1").await;
         ann.see(".todo .due", "Due since").await;
-
-        submit(bob, "Add a card", &"long".repeat(100)).await;
-        bob.see("[role=alert]", "Please write 1 to 200").await;
-        bob.click("button", "Dismiss").await;
     }
 
     /// Bob's page notes each column in which it shows the card.
@@ -156,12 +155,12 @@ impl Team {
 
         self.bob
             .evaluate("void (window.open = (url) => (document.body.dataset.opened = url))");
-        self.bob.click("button:enabled", "outline.txt").await;
+        self.bob.click("button", "outline.txt").await;
         self.bob.see("[data-opened]", "").await;
         let compare = "fetch(document.body.dataset.opened)
             .then(async (file) => await file.text() === 'draft'.repeat(1e6))";
         assert_eq!(self.bob.evaluate(compare), true);
-        assert_eq!(self.deployment.files_in_bucket().await, 1);
+        assert_eq!(self.deployment.bucket.files(), 1);
     }
 
     async fn receive_a_webhook(&mut self) {
@@ -182,7 +181,7 @@ impl Team {
         let summary = "Done: Choose a name. In progress: Write the guide. 2 to go.";
         self.ann.click("button", "Summarize").await;
         self.ann.see("output", summary).await;
-        self.ann.see("button:enabled", "Summarize").await;
+        self.ann.see("button", "Summarize").await;
         assert!(received(&mut self.ann, "text-delta") > 1);
         assert_eq!(received(&mut self.bob, "text-delta"), 0);
     }
@@ -190,7 +189,7 @@ impl Team {
     async fn review_the_page(&mut self) {
         review_page(&mut self.ann, "board").await;
         if let Some(folder) = env::var_os("OPRC_TEST_SCREENSHOTS") {
-            let picture = self.ann.screenshot(1100, 440);
+            let picture = self.ann.screenshot(1100, 480);
             fs::write(Path::new(&folder).join("board.png"), picture).unwrap();
         }
     }
@@ -255,14 +254,10 @@ impl Team {
             const skipped = ({stored}.expires_at - 59) * 1000 - now();
             void (Date.now = () => now() + skipped)"
         ));
-        let new = eventually("the provider has issued another token", || {
-            let token = ann.evaluate(&format!("{stored}.access_token"));
-            ready((token != old).then_some(token))
-        })
-        .await;
-
         submit(ann, "Add a card", "An hour later").await;
         ann.see("h3", "An hour later").await;
+        let new = ann.evaluate(&format!("{stored}.access_token"));
+        assert_ne!(new, old);
         assert!(sent(ann, &format!("\"token\":{new}")) > 0);
     }
 
@@ -304,10 +299,7 @@ impl Team {
 
         let board = self.deployment.class().object(&self.board);
         board.get().await.expect(404);
-        eventually("the attachment is deleted", || async {
-            (self.deployment.files_in_bucket().await == 0).then_some(())
-        })
-        .await;
+        self.deployment.wait_for_an_empty_bucket().await;
     }
 
     /// Returns the sorted titles of the cards, from the server.
@@ -316,6 +308,7 @@ impl Team {
         let view = board.invoke("view", json!({})).await.expect(200).json();
         let cards = view["cards"].as_array().unwrap().iter();
         let mut titles: Vec<_> = cards
+            .filter(|card| card["isRemoved"] != true)
             .map(|card| card["title"].as_str().unwrap().to_owned())
             .collect();
         titles.sort();

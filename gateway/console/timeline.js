@@ -2,7 +2,8 @@
 
 import { get, path } from "./api.js";
 import { badge, count, h, link, refresh, sequential, time, update } from "./dom.js";
-import { lastError, provenance, status, tone, verbs } from "./work-item.js";
+import { configurationLink, lastError, provenance, status, tone, verbs } from "./work-item.js";
+import { fingerprint, permittedVerbs } from "./work-requests.js";
 
 /** Most steps cause no event, so the page of a workflow reads it this often. */
 const REFRESH_MS = 1000;
@@ -26,11 +27,18 @@ export async function workflowPage({ name, id, workflow, signal }) {
   const steps = h("div");
   let offered;
 
-  const show = (item) => {
-    update(summary, h("div", { class: "row" }, status(item)), provenance(item), lastError(item));
+  const show = (found) => {
+    const item = permitted(found);
+    update(
+      summary,
+      h("div", { class: "row" }, status(item)),
+      provenance(item),
+      lastError(item),
+      remedies(name, item),
+    );
     update(steps, timeline(item));
     // New buttons would take the focus.
-    const current = JSON.stringify([item.verbs, item.cancelled]);
+    const current = JSON.stringify([item.verbs, item.cancelled, fingerprint(item)]);
     if (current !== offered) actions.replaceChildren(...verbs(name, item, read).filter(Boolean));
     offered = current;
   };
@@ -42,7 +50,7 @@ export async function workflowPage({ name, id, workflow, signal }) {
   };
   const read = sequential(() => actions.hidden || get(url, signal).then(show, showRemoval));
 
-  const first = await get(url, signal);
+  const [first, permitted] = await Promise.all([get(url, signal), permittedVerbs(name, signal)]);
   show(first);
   return [
     h("p", {}, link(name, "classes", name), " / ", link("Work", "classes", name, "work")),
@@ -52,6 +60,19 @@ export async function workflowPage({ name, id, workflow, signal }) {
     refresh(signal, REFRESH_MS, read),
     steps,
   ];
+}
+
+/** For a paused workflow, links to the configuration of its class and of the one that it calls. */
+function remedies(name, { state, step, steps }) {
+  if (state !== "paused") return null;
+  const failing = steps.find((it) => it.name === step && it.kind !== "signal");
+  // A target is `CLASS/OBJECT.METHOD` or `CLASS.FUNCTION`.
+  const classes = new Set([name, failing?.target?.split(/[/.]/)[0] ?? name]);
+  return h(
+    "div",
+    { class: "row" },
+    [...classes].map((it) => configurationLink(it, name)),
+  );
 }
 
 /** A step as it is shown. The one at which the workflow retries or is paused has that state. */

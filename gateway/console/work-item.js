@@ -1,7 +1,20 @@
 // One item of work: its state, its last error, its next attempt, and the verbs that apply to it.
 
-import { ApiError, path, send } from "./api.js";
-import { badge, button, confirmed, count, h, json, link, notify, problem, time } from "./dom.js";
+import { ApiError } from "./api.js";
+import {
+  badge,
+  button,
+  confirmed,
+  count,
+  h,
+  href,
+  json,
+  link,
+  notify,
+  problem,
+  time,
+} from "./dom.js";
+import { changeAll, changeItem, isStopped, namedItems } from "./work-requests.js";
 
 /** The colours of the states of work and of steps. All others are failures. */
 const TONES = {
@@ -28,6 +41,13 @@ const objectLink = (text, name, object) => link(text, "classes", name, "objects"
 /** A class or an object that sends or receives. */
 const party = ({ class: name, object }) =>
   object ? objectLink(`${name}/${object}`, name, object) : name;
+
+/** A link to the configuration of the class `configured`, with the stopped work of `name`. */
+export function configurationLink(configured, name) {
+  const query = configured === name ? "" : `?${new URLSearchParams({ work: name })}`;
+  const address = href("classes", configured, "configuration") + query;
+  return h("a", { href: address }, `Configuration of ${configured}`);
+}
 
 /** An item of the class `name` in a list. `changed` runs after one of its verbs. */
 export function workItem(name, item, changed) {
@@ -57,6 +77,7 @@ export function workItem(name, item, changed) {
       "div",
       { class: "row" },
       hasTimeline && link("Timeline", "classes", name, "objects", object, "workflows", id),
+      isStopped(item) && configurationLink(item.receiver?.class ?? name, name),
       verbs(name, item, changed),
     ),
   );
@@ -102,21 +123,19 @@ export function provenance(item) {
 export const lastError = (item) =>
   item.problem && h("div", { class: "answer bad" }, problem(new ApiError(null, item.problem)));
 
+/** A failed read after a change must not hide the outcome. The next read shows that failure. */
+const reread = (changed) => () => changed().catch(() => {});
+
 /** The buttons of the verbs that the gateway offers for an item. */
 export function verbs(name, item, changed) {
-  const { id, kind, object } = item;
+  const { id, kind } = item;
   const verb = (label, action, question, options) => {
     const run = async () => {
       const title = `${label} the ${kind}`;
       if (question && !(await confirmed(`${title} ${id}? ${question}`, title))) return;
-      const query = { object, kind, ...options };
-      const url =
-        action === "cancel"
-          ? path(["classes", name, "work", id, action], query)
-          : path(["classes", name, "work", action], { ...query, id });
-      await send("POST", url);
+      const isChanged = await changeItem(name, item, action, options).finally(reread(changed));
+      if (!isChanged) throw new Error(`The ${kind} ${id} has left the state that was shown.`);
       notify(`${label}: accepted for the ${kind} ${id}.`);
-      await changed();
     };
     const isFinal = action === "purge" || options?.force;
     return (
@@ -145,17 +164,20 @@ export function verbs(name, item, changed) {
 
 /**
  * The buttons that retry or purge all work that matches a filter. `show` gives them the filter and
- * the items that the user sees.
+ * the page that the user sees.
  */
 export function bulkVerbs(name, changed) {
-  let filter;
+  let shown;
   const verb = (label, action, subject, done) => {
     const run = async () => {
-      const url = path(["classes", name, "work", action], filter);
-      if (!(await confirmed(`${label} ${subject} that match the filter?`, label))) return;
-      const answer = await (await send("POST", url)).json();
-      notify(`${count(answer.count, "item")} ${done}.`);
-      await changed();
+      const { filter, page } = shown;
+      const named = namedItems(page, action);
+      const question = named
+        ? `${label} ${subject} in this list (${count(named.length, "item")})?`
+        : `${label} ${subject} that match the filter, also those that are not shown?`;
+      if (!(await confirmed(question, label))) return;
+      const number = await changeAll(name, filter, named, action).finally(reread(changed));
+      notify(`${count(number, "item")} ${done}.`);
     };
     return button(label, run, { value: action, hidden: true });
   };
@@ -163,9 +185,10 @@ export function bulkVerbs(name, changed) {
     verb("Retry all", "retry", "paused, retrying and dead items", "will be retried"),
     verb("Purge all", "purge", "dead letters and ended workflows", "purged"),
   ];
-  const show = (shownFilter, items) => {
-    filter = shownFilter;
+  const show = (filter, page) => {
+    shown = { filter, page };
     for (const element of buttons) {
+      const items = namedItems(page, element.value) ?? page.items;
       element.hidden = !items.some((item) => item.verbs.includes(element.value));
     }
   };

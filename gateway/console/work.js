@@ -1,13 +1,12 @@
 // The work of a class or an object: one listing with filters for kind and state.
 
-import { parse, path, send } from "./api.js";
 import { button, h, href, refresh, sequential } from "./dom.js";
 import { bulkVerbs, workItem } from "./work-item.js";
+import { STOPPED_STATES, permittedVerbs, readWork } from "./work-requests.js";
 
 /** Most changes of work cause no event, so the listing is read this often. */
 const REFRESH_MS = 2000;
 const PAGE_ITEMS = 20;
-const REQUEST_ITEMS_MAX = 100;
 const KINDS = ["workflow", "task", "message", "call", "lock"];
 /** The gateway lists these kinds only for an object. */
 const OBJECT_KINDS = ["timer", "turn"];
@@ -39,6 +38,14 @@ export async function classWork({ name, query, signal }) {
   ];
 }
 
+/** The paused work and the dead letters of a class, with a heading. */
+export async function stoppedWork(name, signal) {
+  const filter = { kind: "", state: STOPPED_STATES };
+  const { elements, read } = listing(name, filter, signal, { isFixed: true });
+  await read().catch(() => {}); // the next read shows the failure
+  return [h("h2", {}, `Stopped work of ${name}`), h("div", { id: "work" }, elements)];
+}
+
 /** The work of an object. It opens when the object is first seen to have some. */
 export function objectWork(name, object, signal) {
   let hasOpened = false;
@@ -58,24 +65,35 @@ export function objectWork(name, object, signal) {
 }
 
 /**
- * A listing that follows its work, with controls that change `filter`. `filtered` runs after such a
- * change, and `found` after each read with items.
+ * A listing that follows its work, with controls that change `filter` unless it `isFixed`.
+ * `filtered` runs after such a change, and `found` after each read with items.
  */
-function listing(name, filter, signal, { filtered, found }) {
+function listing(name, filter, signal, { filtered, found, isFixed }) {
   const list = h("ul", { class: "cards" });
   const empty = h("p", { class: "empty", hidden: true });
   const kinds = filter.object ? [...KINDS, ...OBJECT_KINDS] : KINDS;
   let wanted = PAGE_ITEMS;
   let shown = new Map();
+  let permitted;
 
   const read = sequential(async () => {
     const asked = { ...filter };
     // The gateway lists stored outcomes only if their kind is named.
     const kind = asked.kind || kinds;
-    const { items, next } = await readWork(name, { ...asked, kind }, wanted, signal);
+    const load = async () => {
+      permitted ??= await permittedVerbs(name, signal);
+      const page = await readWork(name, { ...asked, kind }, wanted, signal);
+      return { ...page, items: page.items.map(permitted) };
+    };
+    const { items, next } = await load().catch((error) => {
+      empty.hidden = true; // work may have appeared
+      throw error;
+    });
     shown = showItems(list, shown, items, (item) => workItem(name, item, read));
-    bulk.show(asked, items);
-    empty.textContent = asked.kind || asked.state ? "No work matches." : "No work is unfinished.";
+    bulk.show(asked, { items, next });
+    const isFiltered = asked.kind || asked.state;
+    if (isFixed) empty.textContent = "No work is stopped.";
+    else empty.textContent = isFiltered ? "No work matches." : "No work is unfinished.";
     empty.hidden = items.length > 0;
     more.hidden = !next;
     if (items.length > 0) found?.();
@@ -106,8 +124,8 @@ function listing(name, filter, signal, { filtered, found }) {
   const controls = h(
     "form",
     { class: "row" },
-    choice("Kind", "kind", "all", kinds),
-    choice("State", "state", "unfinished or failed", STATES),
+    !isFixed && choice("Kind", "kind", "all", kinds),
+    !isFixed && choice("State", "state", "unfinished or failed", STATES),
     bulk.buttons,
   );
   return { elements: [controls, refresh(signal, REFRESH_MS, read), list, empty, more], read };
@@ -131,35 +149,4 @@ function showItems(list, shown, items, create) {
     if (present !== element) list.insertBefore(element, present);
   });
   return current;
-}
-
-/** The first `wanted` items of a class's work that match `filter`, and the next cursor. */
-export async function readWork(name, filter, wanted, signal) {
-  const items = [];
-  let cursor;
-  do {
-    const limit = Math.min(wanted - items.length, REQUEST_ITEMS_MAX);
-    const url = path(["classes", name, "work"], { ...filter, limit, cursor });
-    const page = parsePage(await (await send("GET", url, { signal })).text());
-    items.push(...page.items);
-    cursor = page.next;
-  } while (cursor && items.length < wanted);
-  return { items, next: cursor };
-}
-
-/**
- * The exact parser fails at a deeply nested value, with which one message would hide all other
- * work. Such a page is shown without the values of guests.
- */
-function parsePage(text) {
-  try {
-    return parse(text);
-  } catch {
-    const page = JSON.parse(text);
-    for (const item of page.items) {
-      item.payload = null;
-      delete item.problem?.error;
-    }
-    return page;
-  }
 }

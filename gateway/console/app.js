@@ -18,6 +18,8 @@ const signOut = document.getElementById("sign-out");
 let leaving = new AbortController();
 /** Whether the page is to be loaded again when the gateway responds. */
 let awaitsGateway = false;
+/** Whether the user has just entered the key, so that no page has loaded with it yet. */
+let isNewKey = false;
 
 const SECTIONS = new Map([
   ["", overview],
@@ -45,7 +47,16 @@ function load(address, page) {
   return SECTIONS.get(section)(page);
 }
 
-async function show() {
+/** Shows the page of the address. */
+function show() {
+  const [address, search] = location.hash.split("?");
+  return display((signal) =>
+    load(address, { signal, query: new URLSearchParams(search), reload: show }),
+  );
+}
+
+/** Ends the present page, and shows the next. `create` gets its signal, and returns its content. */
+async function display(create) {
   leaving.abort();
   leaving = new AbortController();
   const { signal } = leaving;
@@ -53,14 +64,14 @@ async function show() {
   awaitsGateway = false;
   let content;
   try {
-    const [address, search] = location.hash.split("?");
-    content = await load(address, { signal, query: new URLSearchParams(search), reload: show });
+    content = await create(signal);
   } catch (error) {
     if (signal.aborted) return;
     awaitsGateway = error instanceof NoResponse;
     content = error.status === 401 ? signIn(error) : unavailable(error);
   }
   if (signal.aborted) return;
+  isNewKey = false;
   main.replaceChildren(h("div", {}, content));
   main.removeAttribute("aria-busy");
   (main.querySelector("[autofocus]") ?? main).focus({ preventScroll: true });
@@ -94,10 +105,16 @@ function signIn(error) {
   const submit = (event) => {
     event.preventDefault();
     key.set(token.value.trim());
+    isNewKey = true;
     show();
   };
-  const rejected = key.get() && failure(error);
+  const ended = new Error(
+    "You are signed out, because your token has expired or was revoked. " +
+      "Sign in again to return to this page.",
+  );
+  const rejected = key.get() && failure(isNewKey ? error : ended);
   key.remove();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   return [
     h("h1", {}, "Sign in"),
     h(
@@ -126,6 +143,10 @@ connection.addEventListener("lost", () => {
 connection.addEventListener("found", () => {
   banner.textContent = "";
   if (awaitsGateway) show();
+});
+connection.addEventListener("rejected", ({ detail: { token, error } }) => {
+  // A late response can be about a token that the user has replaced since.
+  if (token && token === key.get()) display(() => signIn(error));
 });
 window.addEventListener("hashchange", () => {
   scrollTo(0, 0);

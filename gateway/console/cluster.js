@@ -2,7 +2,8 @@
 
 import { alerts } from "./alerts.js";
 import { get, path } from "./api.js";
-import { badge, count, facts, h, refresh, table, update } from "./dom.js";
+import { badge, count, facts, h, table } from "./dom.js";
+import { statusView } from "./status-view.js";
 import { workers } from "./workers.js";
 
 const REFRESH_MS = 2000;
@@ -16,14 +17,9 @@ const HOST_TONES = {
 };
 
 export async function clusterPage({ signal }) {
-  const content = h("div");
-  const updated = h("p", { class: "state" });
-  const read = async () => {
-    update(content, describe(await get(path(["cluster"]), signal)));
-    updated.textContent = `Updated at ${new Date().toLocaleTimeString()}`;
-  };
-  await read();
-  return [h("h1", {}, "Cluster"), updated, refresh(signal, REFRESH_MS, read), content];
+  const read = async () => describe(await get(path(["cluster"]), signal));
+  const { updated, content } = await statusView(signal, REFRESH_MS, read);
+  return [h("h1", {}, "Cluster"), updated, content];
 }
 
 function describe(cluster) {
@@ -34,7 +30,7 @@ function describe(cluster) {
   const zones = [...new Set(hosts.map(({ zone }) => zone))].sort();
   const commits = groups.reduce((sum, group) => sum + group.commits_per_minute, 0);
   const lags = [catalog, ...statuses.values()].flatMap((group) =>
-    group.replicas.map(({ lag }) => lag ?? 0),
+    group.replicas.map(({ lag }) => lag),
   );
   return [
     alerts(cluster) ?? h("p", { class: "answer good" }, "No alerts about hosts and replicas."),
@@ -46,7 +42,10 @@ function describe(cluster) {
         ["Hosts that may be lost", cluster.spare_hosts],
         ["Partitions", `${partitions.length} in ${count(groups.length, "group")}`],
         ["Commits per second", perSecond(commits)],
-        ["Largest lag, in entries", Math.max(0, ...lags).toLocaleString()],
+        [
+          "Largest lag, in entries",
+          lags.includes(null) ? "unknown" : Math.max(0, ...lags).toLocaleString(),
+        ],
       ]),
     ),
     h("h2", {}, "Hosts"),

@@ -2,15 +2,20 @@
 
 import { alerts } from "./alerts.js";
 import { ApiError, get, path } from "./api.js";
-import { badge, button, count, facts, h, link, refresh, sequential, table, update } from "./dom.js";
-import { minute, plots } from "./plots.js";
-import { readWork, workHref } from "./work.js";
+import { badge, button, count, facts, h, link, table } from "./dom.js";
+import { plots } from "./plots.js";
+import { statusView } from "./status-view.js";
+import { minuteText } from "./times.js";
+import { readWork } from "./work-requests.js";
+import { workHref } from "./work.js";
 
 const REFRESH_MS = 5000;
 /** Each class with plots costs a request, so the page begins with this number of them. */
 const PLOTTED_CLASSES = 8;
 /** The same for the rows of stopped work that show one of their items. */
 const EXAMPLES_MAX = 10;
+/** The classes that the page names for a key that may not read all. */
+const NAMES_MAX = 10;
 /** The kinds of stopped work: their member in the API, their name, and their filter. */
 const STOPPED = [
   ["paused_workflows", "paused workflow", { kind: "workflow", state: "paused" }],
@@ -19,12 +24,13 @@ const STOPPED = [
 ];
 
 export async function overview({ signal }) {
-  const content = h("div");
-  const updated = h("p", { class: "state" });
   let plotted = PLOTTED_CLASSES;
-  let stopped = [];
+  const more = button("Show more classes", () => {
+    plotted += PLOTTED_CLASSES;
+    return view.read();
+  });
 
-  const read = sequential(async () => {
+  const view = await statusView(signal, REFRESH_MS, async () => {
     const [activity, cluster] = await Promise.all([
       get(path(["activity"]), signal),
       optional(get(path(["cluster"]), signal)),
@@ -35,28 +41,29 @@ export async function overview({ signal }) {
     const classes = await Promise.all(
       called.filter((item) => busiest.includes(item)).map((item) => withStatistics(item, signal)),
     );
-    stopped = await stoppedWork(activity.items, stopped, signal);
+    const stopped = await stoppedWork(activity.items, signal);
 
-    update(content, describe(activity, cluster, stopped, classes));
     more.hidden = called.length <= plotted;
-    updated.textContent = `Updated at ${new Date().toLocaleTimeString()}`;
+    return describe(activity, cluster, stopped, classes);
   });
-  const more = button("Show more classes", () => {
-    plotted += PLOTTED_CLASSES;
-    return read();
-  });
-
-  await read();
-  const heading = h("div", { class: "row heading" }, h("h1", {}, "Overview"), updated);
-  return [heading, refresh(signal, REFRESH_MS, read), content, more];
+  const heading = h("div", { class: "row heading" }, h("h1", {}, "Overview"), view.updated);
+  return [heading, view.content, more];
 }
 
-/** Null if the gateway refuses: the user may lack a scope, or a class may have been removed. */
+/**
+ * The `value` of a read, or its `error` if the gateway refuses: the user may lack a scope, a class
+ * may have been removed, or its hosts may not respond.
+ */
 const optional = (request) =>
-  request.catch((error) => {
-    if (error instanceof ApiError && error.status !== 401) return null;
-    throw error;
-  });
+  request.then(
+    (value) => ({ value }),
+    (error) => {
+      if (error instanceof ApiError && error.status !== 401) return { error };
+      throw error;
+    },
+  );
+
+const unread = (subject, error) => `${subject} could not be read: ${error.message}`;
 
 const withStatistics = async ({ class: name }, signal) => ({
   name,
@@ -64,33 +71,54 @@ const withStatistics = async ({ class: name }, signal) => ({
 });
 
 /**
- * A row for each class and kind of stopped work. Its example is read again only if its number
- * differs from that in `earlier`: a listing asks all partitions.
+ * A row for each class and kind of stopped work. Its example is read each time, because a retried
+ * item can stop for another reason while the number stays the same.
  */
-function stoppedWork(classes, earlier, signal) {
+function stoppedWork(classes, signal) {
   const rows = STOPPED.flatMap(([member, noun, filter]) =>
     classes
       .filter((item) => item[member] > 0)
       .map((item) => ({ name: item.class, number: item[member], more: item.more, noun, filter })),
   );
   const withExample = async (row, at) => {
-    const known = earlier.find(
-      ({ name, noun, number }) => name === row.name && noun === row.noun && number === row.number,
-    );
-    if (known?.example || at >= EXAMPLES_MAX) return { ...row, example: known?.example };
-    const listing = await optional(readWork(row.name, row.filter, 1, signal));
-    return { ...row, example: listing?.items[0] };
+    if (at >= EXAMPLES_MAX) return row;
+    const { value, error } = await optional(readWork(row.name, row.filter, 1, signal));
+    return { ...row, example: value?.items[0], error };
   };
   return Promise.all(rows.map(withExample));
 }
 
-function describe({ items, is_complete: isComplete }, cluster, stopped, classes) {
+function readableClasses(names) {
+  const others = names.length - NAMES_MAX;
+  const listed = names.slice(0, NAMES_MAX).join(", ") + (others > 0 ? ` and ${others} more` : "");
+  return h("p", { class: "answer" }, `This key can read only these classes: ${listed || "none"}.`);
+}
+
+/** The alerts of the cluster, or why they are unknown. */
+function clusterState({ value, error }) {
+  if (value) return alerts(value);
+  return error.status === 403
+    ? h("p", { class: "empty" }, "Alerts about hosts and replicas need the scope admin.")
+    : h("p", { class: "answer warning" }, unread("The state of hosts and replicas", error));
+}
+
+function describe(activity, cluster, stopped, classes) {
+  const { items, is_complete: isComplete, readable_classes: readable } = activity;
+  if (readable?.length === 0 && !items.length) {
+    return h(
+      "p",
+      { class: "answer warning" },
+      "This key can read no class, so it is unknown whether work is stopped or methods fail. ",
+      "That needs the scope read for a deployed class.",
+    );
+  }
   const failing = items
     .flatMap((item) => item.failing_methods.map((method) => ({ name: item.class, ...method })))
     .sort((one, other) => other.last_fault_ms - one.last_fault_ms);
   const isWell = !stopped.length && !failing.length;
   return [
-    numbers(items, failing),
+    readable && readableClasses(readable),
+    numbers(items, failing, isComplete),
     !isComplete &&
       h(
         "p",
@@ -99,8 +127,12 @@ function describe({ items, is_complete: isComplete }, cluster, stopped, classes)
       ),
     isComplete &&
       isWell &&
-      h("p", { class: "answer good" }, "No work is stopped, and no method fails."),
-    cluster && alerts(cluster),
+      h(
+        "p",
+        { class: "answer good" },
+        `${readable ? "In these classes, no" : "No"} work is stopped, and no method fails.`,
+      ),
+    clusterState(cluster),
     stopped.length > 0 && [h("h2", {}, "Stopped work"), stoppedTable(stopped)],
     failing.length > 0 && [h("h2", {}, "Failing methods"), failingTable(failing)],
     h("h2", {}, "Classes ", h("small", {}, "by minute, in the last hour")),
@@ -109,7 +141,8 @@ function describe({ items, is_complete: isComplete }, cluster, stopped, classes)
       : h(
           "p",
           { class: "empty" },
-          "No method was called in the last hour. See all ",
+          isComplete && !readable ? "No method was called" : "No call is known",
+          " in the last hour. See all ",
           link("classes", "classes"),
           ".",
         ),
@@ -118,10 +151,15 @@ function describe({ items, is_complete: isComplete }, cluster, stopped, classes)
 
 const sum = (values) => values.reduce((total, value) => total + value, 0);
 
-function numbers(classes, failing) {
+function numbers(classes, failing, isComplete) {
   const total = (member) => sum(classes.map((item) => item[member]));
   const trouble = (number, more) =>
-    h("span", { class: number > 0 && "bad" }, number.toLocaleString(), more && "+");
+    h(
+      "span",
+      { class: number > 0 && "bad" },
+      number.toLocaleString(),
+      (more || !isComplete) && "+",
+    );
   const stopped = (member) =>
     trouble(
       total(member),
@@ -135,20 +173,20 @@ function numbers(classes, failing) {
       total("paused_locks") > 0 && ["Paused locks", stopped("paused_locks")],
       ["Dead letters", stopped("dead_letters")],
       ["Failing methods", trouble(failing.length)],
-      ["Calls in the last hour", total("calls").toLocaleString()],
+      ["Calls in the last hour", total("calls").toLocaleString(), !isComplete && "+"],
     ]),
   );
 }
 
 function stoppedTable(rows) {
-  const cells = ({ name, number, more, noun, filter, example }) => [
+  const cells = ({ name, number, more, noun, filter, example, error }) => [
     h("strong", {}, name),
     h("a", { href: workHref(name, filter) }, count(number, noun).replace(" ", more ? "+ " : " ")),
     example && [
       h("code", {}, example.method),
       example.step && [" at ", h("code", {}, example.step)],
     ],
-    h("span", { class: "reason" }, example?.problem?.detail),
+    h("span", { class: "reason" }, error ? unread("The reason", error) : example?.problem?.detail),
   ];
   return table("Stopped work", ["Class", "Work", "For example", "Why"], rows.map(cells));
 }
@@ -159,7 +197,7 @@ function failingTable(methods) {
     link(h("code", {}, method), "classes", name, "failed-calls"),
     `${sum(Object.values(faults)).toLocaleString()} of ${count(calls, "call")}`,
     Object.keys(faults).map((code) => badge(code, "bad")),
-    minute(last),
+    minuteText(last),
   ];
   const columns = ["Class", "Method", "Faults in the last hour", "Errors", "Last"];
   return table("Failing methods", columns, methods.map(cells));
@@ -170,5 +208,7 @@ const classPlots = ({ name, statistics }) =>
     "li",
     {},
     h("strong", {}, link(name, "classes", name, "calls")),
-    statistics ? plots(name, statistics) : h("p", { class: "empty" }, "No statistics"),
+    statistics.value
+      ? plots(name, statistics.value)
+      : h("p", { class: "empty" }, unread("The statistics", statistics.error)),
   );

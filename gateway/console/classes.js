@@ -1,14 +1,16 @@
 // The list of classes, and the page of one class.
 
-import { get, path, send } from "./api.js";
+import { ApiError, get, key, path } from "./api.js";
+import { configuration } from "./configuration.js";
 import { deployForm } from "./deploy.js";
-import { badge, button, confirmed, facts, h, link, notify, pages, time } from "./dom.js";
+import { badge, facts, failure, h, link, pages, time } from "./dom.js";
 import { entryPoints } from "./exposure.js";
 import { indexes } from "./indexes.js";
 import { failedCalls, logs } from "./logs.js";
 import { methodForms } from "./methods.js";
 import { objects } from "./objects.js";
 import { statistics } from "./statistics.js";
+import { digest, versions } from "./versions.js";
 import { classWork } from "./work.js";
 
 export async function classes({ signal }) {
@@ -21,7 +23,11 @@ export async function classes({ signal }) {
       h("span", {}, `version ${version}`, canaryBadge(canary)),
       time(deployed),
     );
-  const found = await pages(load, row, { empty: "No class is deployed yet." });
+  // The gateway lists only the classes for which the key has a scope.
+  const empty = key.get()
+    ? "No class that this key can see is deployed."
+    : "No class is deployed yet.";
+  const found = await pages(load, row, { empty });
   return [h("h1", {}, "Classes"), found, h("h2", {}, "Deploy a class"), deployForm({ signal })];
 }
 
@@ -41,6 +47,7 @@ const PARTS = [
   ["logs", "Output", logs],
   ["failed-calls", "Failed calls", failedCalls],
   ["versions", "Versions", versions],
+  ["configuration", "Configuration", configuration],
   ["settings", "Settings", settings],
 ];
 
@@ -53,16 +60,17 @@ export async function classPage({ name, part, ...page }) {
     if (segment === part) tab.setAttribute("aria-current", "page");
     return tab;
   });
-  const content = await current[2]({ name, ...page });
+  // The tabs stay if a scope is missing, because the key may have those of other parts.
+  const content = await current[2]({ name, ...page }).catch((error) => {
+    if (error instanceof ApiError && error.status === 403) return failure(error);
+    throw error;
+  });
   return [
     h("h1", {}, name),
     h("nav", { class: "tabs", "aria-label": `Class ${name}` }, tabs),
     content,
   ];
 }
-
-/** The beginning of a component's hash, as in the output of `oprc`. */
-const digest = (hash) => h("code", { title: hash }, hash.slice(0, 12));
 
 const describe = (name, signal) => get(path(["classes", name]), signal);
 
@@ -86,64 +94,6 @@ async function methods({ name, signal }) {
     ),
     shown,
     methodForms(document, () => id.value.trim(), called),
-  ];
-}
-
-async function versions({ name, signal, reload }) {
-  const { version, canary } = await describe(name, signal);
-  const change = (label, question, action, options) =>
-    button(label, async () => {
-      if (!(await confirmed(question, label))) return;
-      await send("POST", path(["deployments", action]), { body: { classes: [name], ...options } });
-      notify(`${name} has changed.`);
-      await reload();
-    });
-  const row = (item) =>
-    h(
-      "li",
-      {},
-      h("strong", {}, `Version ${item.version}`),
-      time(item.deployed_at_ms),
-      digest(item.digest),
-      item.version === version && badge("current", "good"),
-      item.version !== version &&
-        !canary &&
-        change(
-          "Deploy again",
-          `Deploy version ${item.version} of ${name} again, as a new version?`,
-          "rollback",
-          { to: item.version },
-        ),
-    );
-  const load = (cursor) => get(path(["classes", name, "versions"], { cursor }), signal);
-  return [
-    canary &&
-      h(
-        "div",
-        { class: "answer warning" },
-        h(
-          "p",
-          {},
-          `The canary, version ${canary.version}, serves ${canary.share} % of the objects since `,
-          time(canary.deployed_at_ms),
-          ".",
-        ),
-        h(
-          "div",
-          { class: "row" },
-          change(
-            "Promote",
-            `Let version ${canary.version} serve all objects of ${name}?`,
-            "promote",
-          ),
-          change(
-            `Roll back to version ${version}`,
-            `Let version ${version} serve all objects of ${name}?`,
-            "rollback",
-          ),
-        ),
-      ),
-    await pages(load, row, { empty: "No versions" }),
   ];
 }
 

@@ -1,94 +1,67 @@
 // Deploys a project that is dropped into the page, after it has shown what changes.
 
 import { ApiError, parse, path, send } from "./api.js";
+import { chosenFiles } from "./chosen-files.js";
+import { consentControls, forConsole, withConsoleHint } from "./consent.js";
 import { badge, failure, h, href, notify, table } from "./dom.js";
 import { entryPoints } from "./exposure.js";
+import { changeReleases, readRelease } from "./releases.js";
 
 /** A form that takes files also if they are dropped anywhere in the page, until `signal` aborts. */
 export function deployForm({ signal }) {
-  let manifest;
-  let components = [];
-  const chosen = h("p", { role: "status" });
   const result = h("div", { "aria-live": "polite" });
   const clear = () => result.replaceChildren(); // it is about other input
-  const textInput = () => h("input", { autocomplete: "off", spellcheck: "false", oninput: clear });
-  const name = textInput();
-  const accept = textInput();
-  const loseState = textInput();
-  const force = h("input", { type: "checkbox", onchange: clear });
-  const pauseWorkflows = h("input", { type: "checkbox", onchange: clear });
-  const failMessages = h("input", { type: "checkbox", onchange: clear });
+  const name = h("input", { autocomplete: "off", spellcheck: "false", oninput: clear });
   const canary = h("input", { type: "number", min: 1, max: 99, oninput: clear });
-
-  const add = async (added) => {
+  const consent = consentControls(
+    ["accept", "force", "pause_workflows", "fail_messages", "lose_state"],
+    clear,
+  );
+  const files = chosenFiles(signal, () => {
     clear();
-    const isManifest = (file) => file.name.endsWith(".toml");
-    manifest = [...added].find(isManifest) ?? manifest;
-    const others = [...added].filter((file) => !isManifest(file));
-    if (others.length) components = others;
-    chosen.textContent = [manifest ?? [], components]
-      .flat()
-      .map((file) => `${file.name} (${Math.ceil(file.size / 1024)} KiB)`)
-      .join(", ");
-    if (components.length && (manifest || name.value)) await check();
+    if (!files.components().length) return;
+    if (files.manifest() || name.value) check();
     else name.focus();
+  });
+
+  const deploy = async (query, body, requested) => {
+    const state = h("p", { role: "status" }, "Deploying…");
+    result.replaceChildren(state);
+    try {
+      await changeReleases(path(["deployments"], query), body, requested);
+      if (!signal.aborted) location.hash = href("classes", requested[0].name);
+    } catch (error) {
+      if (state.isConnected) state.replaceWith(failure(error));
+      else notify(error);
+    }
   };
-  const upload = async (query) => {
+  const preview = async () => {
+    const [manifest, components] = [files.manifest(), files.components()];
+    if (!components.length) throw new Error("Choose a component, which is a .wasm file.");
+    if (!manifest && !name.value) throw new Error("Name the class, or choose a manifest.");
     const body = new FormData();
     if (manifest) body.append("manifest", manifest);
     for (const file of components) body.append("component", file);
-    const response = await send("POST", path(["deployments"], query), { body, signal });
-    return parse(await response.text());
-  };
-  const run = async (state, action) => {
-    result.replaceChildren(h("p", { role: "status" }, state));
-    try {
-      await action();
-    } catch (error) {
-      if (!signal.aborted) result.replaceChildren(failure(error));
-    }
-  };
-  const deploy = (query) =>
-    run("Deploying…", async () => {
-      const { classes } = await upload(query);
-      notify(classes.map((it) => `Version ${it.version} of ${it.class} is deployed.`).join(" "));
-      location.hash = href("classes", classes[0].class);
-    });
-  const check = () =>
-    run("Compiling…", async () => {
-      if (!components.length) throw new Error("Choose a component, which is a .wasm file.");
-      if (!manifest && !name.value) throw new Error("Name the class, or choose a manifest.");
-      const query = {
-        class: name.value.trim(),
-        // The flags of a hint can be pasted as they are.
-        accept: accept.value.split(/[\s,]+/).filter((word) => word !== "--accept"),
-        force: force.checked || undefined,
-        pause_workflows: pauseWorkflows.checked || undefined,
-        fail_messages: failMessages.checked || undefined,
-        lose_state: loseState.value.split(",").map((field) => field.trim()),
-        canary: canary.value,
-      };
-      const plan = await upload({ ...query, dry_run: true });
-      result.replaceChildren(
-        ...plan.classes.flatMap((it) => [...changes(it), ...entryPoints(it)]),
-        ...(plan.warnings ?? []).map((text) => h("p", {}, badge("warning", "warning"), " ", text)),
-        ...verdict(plan, () => deploy(query)),
-      );
-    });
+    const query = { class: name.value.trim(), canary: canary.value, ...consent.read() };
 
-  const input = h("input", {
-    type: "file",
-    multiple: true,
-    accept: ".wasm,.toml",
-    onchange: () => add(input.files).catch(notify),
-  });
-  const drop = (event) => {
-    event.preventDefault(); // the browser would open the file
-    if (event.type === "drop" && event.dataTransfer.files.length) {
-      add(event.dataTransfer.files).catch(notify);
-    }
+    const url = path(["deployments"], { ...query, dry_run: true });
+    const plan = parse(await (await send("POST", url, { body, signal })).text());
+    const requested = await Promise.all(plan.classes.map((it) => request(it, query.canary)));
+    return [
+      ...plan.classes.flatMap((it) => [...changes(it), ...entryPoints(it)]),
+      ...(plan.warnings ?? []).map((text) =>
+        h("p", {}, badge("warning", "warning"), " ", forConsole(text)),
+      ),
+      ...verdict(plan, () => deploy(query, body, requested)),
+    ];
   };
-  for (const event of ["dragover", "drop"]) window.addEventListener(event, drop, { signal });
+  const check = async () => {
+    // Other input takes this element out of the page, and with it the place of a late preview.
+    const state = h("p", { role: "status" }, "Compiling…");
+    result.replaceChildren(state);
+    state.replaceWith(...(await preview().catch((error) => [failure(withConsoleHint(error))])));
+  };
+
   const submit = (event) => {
     event.preventDefault();
     check();
@@ -96,17 +69,7 @@ export function deployForm({ signal }) {
   return h(
     "form",
     { onsubmit: submit },
-    h(
-      "label",
-      { class: "drop" },
-      h(
-        "span",
-        {},
-        "Drop all components (.wasm) and their manifest (oprc.toml) into this page, or choose them",
-      ),
-      input,
-    ),
-    chosen,
+    files.elements,
     h("label", {}, h("span", {}, "Class ", h("small", {}, "empty for all of the manifest")), name),
     h(
       "label",
@@ -114,29 +77,27 @@ export function deployForm({ signal }) {
       h("span", {}, "Canary ", h("small", {}, "percentage of the objects; empty for all")),
       canary,
     ),
-    h(
-      "label",
-      {},
-      h("span", {}, "Accepted changes ", h("small", {}, "their names in the hint of a refusal")),
-      accept,
-    ),
-    h("label", { class: "check" }, force, "Allow all changes that break callers"),
-    h("label", { class: "check" }, pauseWorkflows, "Allow changes that pause waiting workflows"),
-    h("label", { class: "check" }, failMessages, "Allow changes that reject waiting messages"),
-    h(
-      "label",
-      {},
-      h("span", {}, "Fields that may lose their values ", h("small", {}, "Order.total, Order.due")),
-      loseState,
-    ),
+    consent.elements,
     h("button", {}, "Show changes"),
     result,
   );
 }
 
+/** The `Change` of releases.js for the preview of one class. `share` is empty without a canary. */
+async function request({ class: name, version, changes: all }, share) {
+  const seen = await readRelease(name);
+  const digest = all.find((change) => change.name === "component")?.after ?? seen?.digest;
+  const isPlanned = (deployed) => deployed?.version === version && deployed.digest === digest;
+  const isDone = (release) =>
+    share && all.length
+      ? isPlanned(release.canary) && release.canary.share === Number(share)
+      : isPlanned(release);
+  return { name, seen, isDone };
+}
+
 /** Why a deployment would be refused, or else a button that deploys it. */
 function verdict({ classes, refusal }, deploy) {
-  if (refusal) return [failure(new ApiError(refusal.status, refusal))];
+  if (refusal) return [failure(withConsoleHint(new ApiError(refusal.status, refusal)))];
   const changed = classes.filter((it) => it.changes.length);
   if (!changed.length) return [];
   const subject =

@@ -47,6 +47,7 @@ fn every_page_shows_its_content_and_is_accessible() {
             (of_mail(""), ".answer", "to admit users"),
             (of_mail("/logs"), ".lines li", "shouted hello"),
             (of_mail("/versions"), ".answer", "version 2, serves 10 %"),
+            (of_mail("/configuration"), "#work li", "not yet"),
             (of_mail("/settings"), "dl > div", "messages_max50"),
             (of_mail("/work"), "main li", "not yet"),
             (of_mail("/objects/alice"), "main", "reminder"),
@@ -109,8 +110,8 @@ fn every_page_shows_its_content_and_is_accessible() {
         page.click("button", "Promote").await;
         page.click("dialog button", "Promote").await;
         page.see("li:has(.badge.good)", "Version 2").await;
-        page.click("button", "Deploy again").await;
-        page.click("dialog button", "Deploy again").await;
+        page.click("button", "Roll back to version 1").await;
+        page.click("dialog button", "Roll back").await;
         page.see("li:has(.badge.good)", "Version 3").await;
     });
 }

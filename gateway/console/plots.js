@@ -134,5 +134,3 @@ function svg(tag, attributes, ...children) {
   element.append(...children);
   return element;
 }
-
-export { minuteText as minute };

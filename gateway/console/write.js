@@ -208,12 +208,22 @@ export async function writeAdmin(method, url, options = {}) {
 }
 
 /**
- * The `submit` listener of a form that writes. It ignores a second click or Enter while `action`
- * runs. `action` shows its own failure.
+ * A write can end between the two clicks of a double click. `detail` counts these clicks.
+ * @param {Event} event
+ */
+function ignoreSecondClick(event) {
+  if (/** @type {MouseEvent} */ (event).detail > 1) event.preventDefault();
+}
+
+/**
+ * The `submit` listener of a form that writes. It ignores the second click of a double click, and
+ * each submission while `action` runs. `action` shows its own failure.
  * @param {() => Promise<unknown>} action
  */
 export const submitOnce = (action) => (/** @type {SubmitEvent} */ event) => {
   event.preventDefault();
   const form = /** @type {HTMLFormElement} */ (event.currentTarget);
-  exclusively(form.querySelector("button:not([type=button])"), action);
+  const submit = form.querySelector("button:not([type=button])");
+  submit?.addEventListener("click", ignoreSecondClick);
+  exclusively(submit, action);
 };

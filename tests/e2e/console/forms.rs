@@ -67,12 +67,13 @@ fn add_card_schema() -> Value {
                 "kind": { "const": "card" },
                 "serialNumber": { "type": "integer", "maximum": u64::MAX },
                 "unitPrice": { "type": "number", "description": "In euros." },
+                "due": { "type": "string", "format": "date-time" },
                 "avatar": nullable,
                 "note": nullable,
                 "parent": { "anyOf": [card, { "type": "null" }] },
                 "votes": { "type": "object", "additionalProperties": { "type": "boolean" } },
             },
-            "required": ["kind", "serialNumber", "unitPrice", "parent", "votes"],
+            "required": ["kind", "serialNumber", "unitPrice", "due", "parent", "votes"],
             "additionalProperties": false,
         } },
     })
@@ -88,7 +89,7 @@ fn form_follows_the_schema_and_sends_exactly_what_was_entered() {
         page.see("h1", "Overview").await;
         // This class has nothing but a schema, and each call of it answers with its own body.
         let class = json!({
-            "class": "Board", "version": 1,
+            "class": "Board", "version": 1, "permissions": ["call"], "callable": ["add-card"],
             "methods": [{ "name": "add-card", "schema": add_card_schema() }],
         });
         page.evaluate(&format!(
@@ -114,6 +115,19 @@ fn form_follows_the_schema_and_sends_exactly_what_was_entered() {
             cases.value = 'null';
             cases.dispatchEvent(new Event('change'))",
         );
+        let zone = json!({ "timezoneId": "America/Los_Angeles" });
+        page.call("Emulation.setTimezoneOverride", &zone);
+        page.fill("date-time, in UTC", "2026-03-01 18:30").await;
+
+        // A second entry with the same key would replace the first one.
+        page.click("button", "Add entry").await;
+        let second = ".row + .row label";
+        page.find(second, "key string", "found.control.value = 'ann'")
+            .await;
+        page.click("button", "Call").await;
+        page.see(&format!("{second}:has(:invalid)"), "key").await;
+        page.see_no(".answer", "").await;
+        page.click(".row + .row button", "Remove").await;
         page.click("button", "Call").await;
         page.see(".answer.good pre", r#""unitPrice":9.00"#).await;
         let sent = page.evaluate("document.querySelector('.answer pre').textContent");
@@ -121,7 +135,7 @@ fn form_follows_the_schema_and_sends_exactly_what_was_entered() {
             sent.as_str().unwrap().parse::<Value>().unwrap(),
             json!({ "newCard": {
                 "kind": "card", "serialNumber": u64::MAX, "unitPrice": 9.0, "avatar": null,
-                "parent": null, "votes": { "ann": false },
+                "due": "2026-03-01T18:30:00Z", "parent": null, "votes": { "ann": false },
             } })
         );
         review_page(&mut page, "method-form").await;
@@ -177,7 +191,7 @@ fn dropped_component_is_checked_and_deployed() {
         let console = format!("http://{}/console", http.address());
         let mut page = WebPage::open(&format!("{console}#/classes")).await;
         let name = unique("Dropped");
-        page.drop_file("label.drop", "broken.wasm", b"no component")
+        page.drop_file("label.drop", "counter.wasm", b"no component")
             .await;
         page.fill("Class", &name).await;
         page.click("button", "Show changes").await;

@@ -6,23 +6,34 @@
 
 mod deployment;
 mod faults;
+mod presigned;
 
 use std::future::ready;
 use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
-use oprc_tests::page_steps::steps;
+use oprc_tests::page_steps::{Step, steps};
 use oprc_tests::{Flow, Party, WebPage, eventually, require_program, review_page, root, run};
 use serde_json::json;
 
 use self::deployment::{Deployment, WEBHOOK_SECRET};
+use self::presigned::UsedUrls;
 use super::projects::{NODE_VERSION_CHECK, shell};
 use crate::documentation::documented_commands::{Network, Session};
 
 const README: &str = "guest-examples/board/README.md";
 /// Each user adds this many cards around the crash.
 const CARDS: usize = 12;
+/// A stand-in for npm starts another server while `make board` builds. The script must not take
+/// that server for its own.
+const TAKEN_PORT: [&str; 4] = [
+    r"mkdir slow; echo 'python3 -m http.server 8080 >other.log 2>&1 & echo $! >other.pid
+        until curl -s localhost:8080; do sleep 0.1; done' >slow/npm; chmod +x slow/npm",
+    "! PATH=$PWD/slow:$PATH make board 2>taken.log",
+    "grep 'another process listens on 127.0.0.1:8080' taken.log",
+    "kill $(cat guest-examples/board/other.pid)",
+];
 
 #[test]
 #[ignore = "needs Node.js, Chromium, moto and MinIO"]
@@ -33,13 +44,16 @@ fn two_users_share_a_board_through_a_crash() {
     // `make board` needs a network in which its ports are free, and that has no registry.
     shell(&project, "npm ci --no-audit");
     let steps = steps(&fs::read_to_string(root().join(README)).unwrap());
-    if let Err(failures) = session.check(README, &steps, Network::Isolated) {
-        panic!("{failures}");
+    for steps in [TAKEN_PORT.map(Step::new).into(), steps] {
+        if let Err(failures) = session.check(README, &steps, Network::Isolated) {
+            panic!("{failures}");
+        }
     }
 
     run(async {
         let deployment = Deployment::start(&project).await;
         let _logs_on_panic = deployment.cluster.show_logs_on_panic();
+        let urls = UsedUrls::after_a_transfer(&deployment).await;
         faults::no_edit_is_lost(&deployment).await;
 
         let mut team = Team::meet(deployment).await;
@@ -54,6 +68,7 @@ fn two_users_share_a_board_through_a_crash() {
         team.renew_a_token().await;
         team.remove_bob().await;
         team.delete_the_board().await;
+        urls.expire().await;
     });
 }
 

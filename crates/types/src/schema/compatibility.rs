@@ -85,7 +85,9 @@ impl<'a> Comparison<'a> {
             return true;
         }
         let order = self.fitting.len();
-        if written.reference.is_some() || read.reference.is_some() {
+        // A branch of a union can be a reference too.
+        let may_recur = |schema: &Schema| schema.reference.is_some() || !schema.any_of.is_empty();
+        if may_recur(written) || may_recur(read) {
             self.fitting.insert(pair, order);
         }
 

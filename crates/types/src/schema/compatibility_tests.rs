@@ -108,6 +108,21 @@ fn recursive_types_are_compared_by_structure() {
 }
 
 #[test]
+fn type_that_recurs_through_a_union_is_compared_by_structure() {
+    let list = |name: &str, leaf: &str| {
+        let reference = json!({ "$ref": format!("#/$defs/{name}") });
+        let next = json!({ "anyOf": [{ "type": "null" }, reference] });
+        let node =
+            json!({ "type": "object", "properties": { "next": next, "leaf": { "type": leaf } } });
+        json!({ "name": "m", "result": reference, "$defs": { name: node } })
+    };
+    assert_eq!(changes(list("A", "string"), list("B", "string")), "");
+    assert!(
+        changes(list("A", "string"), list("A", "number")).ends_with(".leaf: string becomes number")
+    );
+}
+
+#[test]
 fn no_change_hides_behind_another_one() {
     let (text, number) = (json!({ "type": "string" }), json!({ "type": "number" }));
     let list = |item: &Value| json!({ "type": "array", "items": item });

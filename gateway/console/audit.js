@@ -3,9 +3,6 @@
 import { get, path } from "./api.js";
 import { badge, failure, h, pages, sequential, time } from "./dom.js";
 
-/** The prefixes of the clients in the log: API keys, and the subjects of JWTs. */
-const CALLER_PREFIXES = ["key:", "jwt:"];
-
 export async function audit({ signal }) {
   const text = (label) => {
     const input = h("input", { type: "search", autocomplete: "off", spellcheck: "false" });
@@ -14,10 +11,8 @@ export async function audit({ signal }) {
   const [name, caller] = [text("Class"), text("Client")];
   const results = h("div");
   const show = sequential(async () => {
-    const query = { order: "newest", class: name.input.value.trim() };
-    const read = (one, cursor) => get(path(["audit"], { ...query, caller: one, cursor }), signal);
-    const first = callersOf(caller.input.value.trim()).map((one) => ({ caller: one, items: [] }));
-    const load = (listings = first) => mergePages(listings, read);
+    const filter = { class: name.input.value.trim(), caller: caller.input.value.trim() };
+    const load = (cursor) => get(path(["audit"], { order: "newest", ...filter, cursor }), signal);
     results.replaceChildren(
       ...(await pages(load, row, { empty: "No such operation has changed the cluster." })),
     );
@@ -35,36 +30,6 @@ export async function audit({ signal }) {
     h("button", {}, "Search"),
   );
   return [h("h1", {}, "Audit log"), form, results];
-}
-
-/** The clients that a name stands for: `root` is `key:root` or `jwt:root`. */
-function callersOf(name) {
-  const isComplete = !name || CALLER_PREFIXES.some((prefix) => name.startsWith(prefix));
-  return isComplete ? [name] : CALLER_PREFIXES.map((prefix) => prefix + name);
-}
-
-/**
- * The next page of the records of several clients, newest first. Each of `listings` has a `caller`,
- * the `items` that were read but not shown, and the cursor `next`. The listings that result are the
- * cursor of the page.
- */
-async function mergePages(listings, read) {
-  const fill = async (listing) =>
-    listing.items.length > 0 || listing.next === null
-      ? listing
-      : { ...listing, ...(await read(listing.caller, listing.next)) };
-  const filled = await Promise.all(listings.map(fill));
-  // The unread records of a listing are older than its last item, so they can precede only the
-  // records below this number.
-  const unfinished = filled.filter(({ next }) => next !== null);
-  const oldest = Math.max(0, ...unfinished.map(({ items }) => items.at(-1)?.number ?? Infinity));
-  const items = filled.flatMap((listing) => listing.items.filter(({ number }) => number >= oldest));
-  const rest = filled.map((listing) => ({
-    ...listing,
-    items: listing.items.filter(({ number }) => number < oldest),
-  }));
-  items.sort((one, other) => other.number - one.number);
-  return { items, next: unfinished.length > 0 ? rest : null };
 }
 
 function row({

@@ -89,7 +89,8 @@ pub(crate) struct AuditParams {
     /// Only operations that concern this class.
     #[param(pattern = "^[A-Za-z][A-Za-z0-9_-]{0,63}$")]
     class: Option<String>,
-    /// Only operations of this client, such as `key:ci`.
+    /// Only operations of this client, such as `key:ci`. A name without a prefix selects both keys
+    /// and subjects of JWTs.
     caller: Option<String>,
 }
 

@@ -92,8 +92,11 @@ impl AuditLog<'_> {
             };
             let operation: AuditedOperation = decode(&stored.entry.operation)?;
             let is_selected = |wanted: &str, actual: &str| wanted.is_empty() || wanted == actual;
+            // A name without its prefix, such as `ci`, selects both `key:ci` and `jwt:ci`.
+            let caller = &operation.initiator.caller;
+            let name = caller.split_once(':').map_or("", |(_, name)| name);
             if is_selected(&read.class, &operation.class)
-                && is_selected(&read.caller, &operation.initiator.caller)
+                && (is_selected(&read.caller, caller) || read.caller == name)
             {
                 bytes += stored.encoded_len();
                 page.items.push(AuditRecord {

@@ -195,6 +195,22 @@ fn records_are_selected_and_read_in_both_directions() {
 }
 
 #[test]
+fn name_without_a_prefix_selects_keys_and_subjects() {
+    let log = TestLog::new();
+    for caller in ["key:ci", "jwt:ci", "key:cid", ""] {
+        log.append("A", caller, 1);
+    }
+    for (caller, expected) in [("ci", vec![1, 2]), ("jwt:ci", vec![2]), ("key", vec![])] {
+        let read = ReadAuditLog {
+            caller: caller.into(),
+            limit: 10,
+            ..ReadAuditLog::default()
+        };
+        assert_eq!(log.read(&read), (expected, false), "{caller}");
+    }
+}
+
+#[test]
 fn page_ends_after_its_maximum_of_steps() {
     let log = TestLog::new();
     for _ in 0..=PAGE_STEPS_MAX {

@@ -113,19 +113,15 @@ function editDialog(name, kind, entry, signal) {
   // An `input` would drop the line breaks of a key in PEM.
   const value = h("textarea", { ...INPUT, class: isSecret && "secret", required: isSecret });
   value.value = entry?.value ?? "";
+  // A text area turns CRLF into LF, so an untouched value is written as it was read.
+  const shown = value.value;
   const action = async () => {
     const target = entry?.name ?? key.value.trim();
     if (!entry && (await readEntries(name, kind)).some((it) => it.name === target)) {
       throw new Error(`The ${noun} ${target} exists already. Nothing was written.`);
     }
-    const isEdited = value.value !== entry?.value;
-    await change(
-      name,
-      kind,
-      target,
-      entry,
-      isEdited ? withoutEnteredBreak(value.value) : value.value,
-    );
+    const untouched = value.value === shown ? entry?.value : undefined;
+    await change(name, kind, target, entry, untouched ?? withoutEnteredBreak(value.value));
     notify(`${target} is set.`);
   };
   return formDialog({

@@ -1,7 +1,8 @@
 // @ts-check
 // A modal form that stays open, with its input, until its action has succeeded.
 
-import { exclusively, failure, h, notify } from "./dom.js";
+import { failure, h, notify } from "./dom.js";
+import { submitOnce } from "./write.js";
 
 /**
  * @typedef {object} Options
@@ -31,10 +32,6 @@ export function formDialog({ title, content, label, action, signal }) {
       else notify(error);
     }
   };
-  const onsubmit = (/** @type {Event} */ event) => {
-    event.preventDefault();
-    exclusively(submit, run);
-  };
   // An input with `autofocus` comes first, and takes precedence.
   const cancel = h("button", { type: "button", onclick: close, autofocus: true }, "Cancel");
   const buttons = h("div", { class: "row" }, submit, cancel);
@@ -43,7 +40,7 @@ export function formDialog({ title, content, label, action, signal }) {
     "dialog",
     { class: "editor", "aria-label": title },
     h("h2", {}, title),
-    h("form", { onsubmit }, content, trouble, buttons),
+    h("form", { onsubmit: submitOnce(run) }, content, trouble, buttons),
   );
   document.body.append(dialog);
   dialog.showModal();

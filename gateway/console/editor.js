@@ -38,8 +38,13 @@ export function fieldInput(state, key, label, value) {
   let input = typed();
   if (!input) return asJson(value);
 
+  let isEdited = false;
+  input.element.addEventListener("input", () => (isEdited = true), { capture: true });
   const toJson = () => {
-    input = asJson(entered(input, value));
+    const shown = entered(input);
+    // The browser points to the invalid input. The stored value would replace what the user typed.
+    if (shown === undefined && isEdited) return;
+    input = asJson(shown === undefined ? value : shown);
     element.replaceChildren(input.element);
     focusInput(element);
   };
@@ -48,12 +53,12 @@ export function fieldInput(state, key, label, value) {
   return { element, read: () => input.read() };
 }
 
-/** The value of an input, or `otherwise` while it is invalid. */
-function entered(input, otherwise) {
+/** The value of an input, or undefined while it is invalid. */
+function entered(input) {
   try {
     return input.read();
   } catch {
-    return otherwise;
+    return undefined;
   }
 }
 
@@ -96,9 +101,12 @@ const canBeForced = ({ problem }) => problem?.code === "invalid" && /\bforce\b/.
 
 /** The error of a write that another one has come before. `current` says what the value is now. */
 export const changedMeanwhile = (current, cause) =>
-  new Error(`Not saved: the object has changed meanwhile. ${current} Save again to replace it.`, {
-    cause,
-  });
+  new Error(
+    `Not saved: the object has changed meanwhile. ${current} Save again to store your value.`,
+    {
+      cause,
+    },
+  );
 
 /**
  * Edits a field of an existing object in a dialog. Returns `{value, version}` if the user has

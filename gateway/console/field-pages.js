@@ -129,3 +129,9 @@ export class FieldPager {
     return { ...page, isComplete };
   }
 }
+
+/**
+ * The version in the ETag of an object.
+ * @param {string} tag
+ */
+export const versionOf = (tag) => tag.match(/(?<=\.)\d+/)?.[0];

@@ -13,7 +13,7 @@ import {
   time,
 } from "./dom.js";
 import { changedMeanwhile, editor, fieldInput, focusInput, writeField } from "./editor.js";
-import { FieldPager, fieldOf, readField } from "./field-pages.js";
+import { FieldPager, fieldOf, readField, versionOf } from "./field-pages.js";
 import { may, missingScope } from "./permissions.js";
 import { DeclaredState, typeName } from "./schema.js";
 import { ChangedMeanwhile, ObjectGone } from "./write.js";
@@ -62,7 +62,7 @@ export class FieldTable {
     const missing = this.#hasExisted
       ? "This object no longer exists. A new write creates it again."
       : "This object has no state yet. Its first committed write creates it.";
-    this.version.textContent = tag ? `Version ${tag.match(/(?<=\.)\d+/)}` : missing;
+    this.version.textContent = tag ? `Version ${versionOf(tag)}` : missing;
   }
 
   /** See `writeField`. */

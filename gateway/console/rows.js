@@ -2,7 +2,7 @@
 // Reads the rows of the table of objects.
 
 import { ApiError } from "./api.js";
-import { readFields } from "./field-pages.js";
+import { readFields, versionOf } from "./field-pages.js";
 import { findPage, hasConditions, itemsOf, post } from "./walk.js";
 
 /** @import { DeclaredState } from "./schema.js" */
@@ -92,5 +92,5 @@ async function readStored({ name, signal }, id) {
   /** @type {{ key: string, value: unknown }[]} */
   const stored = items;
   const fields = Object.fromEntries(stored.map(({ key, value }) => [key, value]));
-  return { id, version: tag.match(/(?<=\.)\d+/)?.[0], fields, isPartial: next !== null };
+  return { id, version: versionOf(tag), fields, isPartial: next !== null };
 }

@@ -55,6 +55,7 @@ export function parsePeriod(text) {
   // `Date.parse` reads February 30 as a day in March.
   if (Number.isNaN(start) || parts(Date.parse(day))[0] !== day) return null;
 
-  const length = fraction ? 1 : second ? SECOND_MS : minute ? MINUTE_MS : DAY_MS;
+  const digits = Math.min(3, fraction ? fraction.length - 1 : 0);
+  const length = second ? SECOND_MS / 10 ** digits : minute ? MINUTE_MS : DAY_MS;
   return { start, end: start + length };
 }

@@ -3,10 +3,10 @@
 // returns the response, it throws the gateway's refusal, or it throws `UnknownOutcome`.
 //
 // Writes of objects and calls of methods accept an idempotency key, so they are retried. The
-// administrative routes accept no key and no condition. They are sent once, and the caller reads
-// the state before and after the request.
+// administrative routes accept no key, and most accept no condition. They are sent once, and the
+// caller reads the state before and after the request.
 
-import { ApiError, NoResponse, path, send } from "./api.js";
+import { ApiError, key as credentials, NoResponse, path, send } from "./api.js";
 import { exclusively } from "./dom.js";
 
 /** Time after the first unknown outcome for which a request is retried, or its effect is read. */
@@ -15,6 +15,8 @@ const RETRY_MS = 3000;
 const BACKOFF_MS = 250;
 /** The gateway responds to a call within 125 s, so a connection that takes longer is dead. */
 const ATTEMPT_MS = 130_000;
+/** A class may keep the outcome of a call for only an hour. */
+const KEY_LIFETIME_MS = 50 * 60_000;
 /** The statuses with which the gateway rejects a retry without a look at its idempotency key. */
 const REJECTING_STATUSES = new Set([401, 403, 429, 502, 503, 504, 507]);
 
@@ -48,7 +50,8 @@ export class ChangedMeanwhile extends Error {
 /**
  * The idempotency keys of the requests whose outcome is unknown, by request. When the user repeats
  * such a request, it has the same key, even after a visit to another page of the console.
- * @type {Map<string, string>}
+ * The gateway recognises a key only from the same caller, and only for a limited time.
+ * @type {Map<string, { key: string, token: string | null, untilMs: number }>}
  */
 const unsettledKeys = new Map();
 
@@ -70,7 +73,7 @@ const leavesDoubt = (error) =>
 const isRejection = (error) =>
   error instanceof ApiError &&
   !error.headers.has("idempotency-replayed") &&
-  REJECTING_STATUSES.has(error.status);
+  (REJECTING_STATUSES.has(error.status) || error.problem.code === "internal");
 
 /** Yields after each backoff, until `RETRY_MS` are over. */
 async function* backoffs() {
@@ -95,10 +98,9 @@ async function* backoffs() {
 export async function writeIdempotent(method, url, { body, headers, mustExist } = {}) {
   const request = JSON.stringify([method, url, headers, body]);
   let isInDoubt = unsettledKeys.has(request);
-  const key = unsettledKeys.get(request) ?? newKey();
+  const key = keyOf(request);
   const all = { ...headers, ...(mustExist && { "if-match": "*" }), "idempotency-key": key };
   const retries = backoffs();
-  unsettledKeys.set(request, key);
   for (;;) {
     try {
       const response = await attempt(method, url, body, all);
@@ -113,11 +115,29 @@ export async function writeIdempotent(method, url, { body, headers, mustExist } 
           : error;
       }
       if ((await retries.next()).done) {
-        const advice = "Try again with the same values: it then takes effect only once.";
+        const advice =
+          "Try again with the same values before you reload: it then takes effect only once.";
         throw new UnknownOutcome(/** @type {Error} */ (error), advice);
       }
     }
   }
+}
+
+/**
+ * Returns the idempotency key of a request, which counts as unsettled from now on. Throws once if
+ * the gateway may not recognise an earlier attempt.
+ * @param {string} request
+ */
+function keyOf(request) {
+  const token = credentials.get();
+  const earlier = unsettledKeys.get(request);
+  if (earlier?.token === token && Date.now() < earlier.untilMs) return earlier.key;
+
+  const key = earlier?.key ?? newKey();
+  unsettledKeys.set(request, { key, token, untilMs: Date.now() + KEY_LIFETIME_MS });
+  if (!earlier) return key;
+  const cause = new Error("the earlier attempt is too old, or was made with another token");
+  throw new UnknownOutcome(cause, "Check the state first: trying again can run it a second time.");
 }
 
 /** `crypto.randomUUID` would need a page from HTTPS or from this machine. */

@@ -83,6 +83,9 @@ fn table_of_objects_is_filtered_ordered_and_edited() {
         page.fill("seats", "many").await;
         page.click("dialog button", "Save").await;
         page.see("dialog input:invalid", "").await;
+        // The stored value must not replace what the user has typed.
+        page.click("dialog button", "Edit as JSON").await;
+        page.see("dialog input:invalid", "").await;
         page.fill("seats", "4").await;
         page.click("dialog button", "Save").await;
         page.see("td .changed", "4").await;

@@ -271,6 +271,39 @@ fn key_form_keeps_each_restriction_and_an_expired_key_is_marked() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn call_with_an_unknown_outcome_is_not_repeated_silently_by_another_key() {
+    run(async {
+        let (server, root) = closed(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&root, "Doubtful", guests::counter(), "").await;
+        let alice = class.object("alice");
+        let fragment = format!("classes/{}/objects/alice", class.name);
+        let (mut page, proxy) = open(&root, &fragment).await;
+        sign_in(&mut page, &root, "first", &["admin"]).await;
+        page.click("summary", "increment").await;
+        page.fill("by", "5").await;
+        click_and_hold(&mut page, &proxy, "details[open] button", "Call").await;
+        eventually("the call has run", || async {
+            (alice.get().await.status == 200).then_some(())
+        })
+        .await;
+        proxy.close();
+        page.see(".answer.bad", "It is unknown whether").await;
+        proxy.heal();
+
+        page.click("button", "Sign out").await;
+        page.see("h1", "Sign in").await;
+        sign_in(&mut page, &root, "second", &["admin"]).await;
+        page.click("summary", "increment").await;
+        page.fill("by", "5").await;
+        page.click("details[open] button", "Call").await;
+        page.see(".answer.bad", "can run it a second time").await;
+        assert_eq!(alice.fields().await, json!({ "count": 5 }));
+    });
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn lost_secret_is_reported_and_a_rotation_runs_once() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;

@@ -30,23 +30,27 @@ export function dismiss(...failures: Failure[]): void {
   update({ failures: state.failures.filter((failure) => !failures.includes(failure)) });
 }
 
+export const forgetActions = () => update({ failures: [], uploads: [] });
+
 /**
  * Waits for an action, and returns whether it has succeeded. A failure is shown with the text that
  * the user has `typed`. A success dismisses only the failures that were shown when the action
- * began, because the user may not have seen later failures.
+ * began, because the user may not have seen later failures. A failure that can be edited again
+ * stays, because it has the only copy of the user's text.
  */
 export async function attempt(
   action: Promise<unknown>,
   { typed, editAgain }: { typed?: string; editAgain?(): void } = {},
 ): Promise<boolean> {
-  const seen = state.failures;
+  const seen = state.failures.filter((failure) => !failure.editAgain);
   try {
     await action;
     dismiss(...seen);
     return true;
   } catch (error) {
-    const wasDiscarded = error instanceof CallError && error.code === "aborted";
-    if (wasDiscarded) return false;
+    // The user has discarded the call, or it belongs to the previous user.
+    const code = error instanceof CallError && error.code;
+    if (code === "aborted" || code === "user-changed") return false;
     const text = `${typed ? `“${typed}”: ` : ""}${explain(error as Error)}`;
     const others = state.failures.filter((failure) => failure.text !== text);
     update({ failures: [...others, { id: crypto.randomUUID(), text, editAgain }] });

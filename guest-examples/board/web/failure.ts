@@ -7,7 +7,6 @@ const TEXTS: Record<string, string> = {
   "key-expired": "The connection was lost for too long. Please check whether this was saved.",
   unauthenticated: "Please sign in again.",
   unreachable: "The server cannot be reached.",
-  "user-changed": "Another user has signed in.",
 };
 
 /** A text for users. Apart from a `MethodError`, the message of a call is for developers. */

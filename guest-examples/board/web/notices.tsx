@@ -1,7 +1,8 @@
 import type { PendingCall } from "oprc-client";
 import { usePendingCalls, useStatus } from "oprc-client/react";
+import { useEffect } from "react";
 
-import { attempt, dismiss, useActions } from "./actions";
+import { attempt, dismiss, type Failure, forgetActions, useActions } from "./actions";
 import { app, signInAgain } from "./app";
 
 /** Shows the connection, the changes that the server has not confirmed, and failed actions. */
@@ -10,6 +11,8 @@ export function Notices() {
   const isConnected = status !== "offline" && status !== "unauthenticated";
   const unsaved = usePendingCalls(app).filter((call) => call.error || !isConnected);
   const { failures, uploads } = useActions();
+  // Each user has a workspace of their own, and must not see the texts of the previous user.
+  useEffect(() => forgetActions, []);
 
   return (
     <aside className="notices" aria-label="Notices">
@@ -25,6 +28,7 @@ export function Notices() {
           <p key={call.id}>
             Not saved yet: {describe(call)}
             {isConnected && <button onClick={() => call.retry()}>Retry</button>}
+            {isConnected && <button onClick={() => call.discard()}>Discard</button>}
           </p>
         ))}
         {uploads.map((file, index) => (
@@ -34,12 +38,17 @@ export function Notices() {
       {failures.map((failure) => (
         <p key={failure.id} role="alert">
           {failure.text}
-          {failure.editAgain && <button onClick={failure.editAgain}>Edit again</button>}
+          {failure.editAgain && <button onClick={() => editAgain(failure)}>Edit again</button>}
           <button onClick={() => dismiss(failure)}>Dismiss</button>
         </p>
       ))}
     </aside>
   );
+}
+
+function editAgain(failure: Failure): void {
+  dismiss(failure);
+  failure.editAgain?.();
 }
 
 function describe({ method, args: [first, second] }: PendingCall): string {

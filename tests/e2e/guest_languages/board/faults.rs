@@ -153,6 +153,9 @@ impl<'a> Pair<'a> {
         let conflict = "“Dig deep”: Someone has changed the title to “Dig wide”";
         cy.see("[role=alert]", conflict).await;
         cy.see("h3", "Dig wide").await;
+        // The notice has the only copy of the text, so it outlasts other actions.
+        submit(cy, "Invite a user", "eve").await;
+        cy.see(".member", "eve").await;
         cy.click("button", "Edit again").await;
         cy.see_focus("Title").await;
         cy.press(Key::Enter);

@@ -75,6 +75,7 @@ export function editor(input, save, cancel) {
   const attempt = async (force) => {
     try {
       const value = input.read();
+      if (value?.$delete) throw new Error("To delete a field, use its button Delete.");
       result.replaceChildren();
       await save(value, force);
     } catch (error) {

@@ -34,7 +34,8 @@ export class FieldTable {
   version = h("p");
   names;
   signal;
-  #hasExisted = false;
+  /** Whether the page has shown the object. Its writes and calls then never create the object. */
+  hasExisted = false;
   /** The list of the fields outside of collections, and then a list for each collection. */
   #lists;
 
@@ -58,15 +59,16 @@ export class FieldTable {
   async #refresh() {
     const [tag] = await Promise.all(this.#lists.map((list) => list.refresh()));
     this.tag = tag;
-    this.#hasExisted ||= tag !== null;
-    const missing = this.#hasExisted
-      ? "This object no longer exists. A new write creates it again."
+    this.hasExisted ||= tag !== null;
+    const missing = this.hasExisted
+      ? "This object no longer exists. To create it again, reload the page."
       : "This object has no state yet. Its first committed write creates it.";
     this.version.textContent = tag ? `Version ${versionOf(tag)}` : missing;
   }
 
   /** See `writeField`. */
   async write(key, value, options) {
+    if (this.hasExisted && !options.tag) throw new ObjectGone();
     try {
       await writeField(this.state, this.names, key, value, options);
     } finally {
@@ -79,25 +81,28 @@ export class FieldTable {
     const key = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
     const slot = h("div");
     let value;
+    let isEdited = false;
+    slot.addEventListener("input", () => (isEdited = true), { capture: true });
     const reset = () => {
+      isEdited = false;
       value = {
         ...fieldInput(this.state, key.value, "Value"),
         schema: this.state.schemaOf(key.value),
       };
       slot.replaceChildren(value.element);
     };
-    key.addEventListener("input", () => this.state.schemaOf(key.value) === value.schema || reset());
+    // A value that the user has entered stays. The host checks it against the type of the key.
+    key.addEventListener("input", () => {
+      if (!isEdited && this.state.schemaOf(key.value) !== value.schema) reset();
+    });
     reset();
 
-    // Whether the object existed when the user opened the form.
-    let existed = false;
-    const ontoggle = () => (existed = this.tag !== null);
     const save = async (entered, force) => {
       // The write succeeds only if the object is unchanged since before this read of the field.
       const { tag } = this;
       const name = key.value;
       const stored = await readField(this.names, name, this.signal);
-      if (existed && !(tag && stored.tag)) throw new ObjectGone();
+      if (this.hasExisted && !(tag && stored.tag)) throw new ObjectGone();
       if (stored.value !== undefined) {
         throw new Error(`Not added: ${name} exists already. Edit it to change its value.`);
       }
@@ -110,12 +115,7 @@ export class FieldTable {
     };
     const hint = this.state.collections.map((name) => `${name}/…`).join(", ");
     const input = { element: [field("Key", hint, key), slot], read: () => value.read() };
-    const details = h(
-      "details",
-      { ontoggle },
-      h("summary", {}, "Add a field"),
-      editor(input, save),
-    );
+    const details = h("details", {}, h("summary", {}, "Add a field"), editor(input, save));
     return details;
   }
 }
@@ -206,7 +206,7 @@ function fieldRow(table, key) {
     const changed = JSON.stringify({ ...current, tag: undefined });
     if (changed === text) return;
     const expiry = current.expires ? [h("small", {}, "expires ", time(current.expires))] : [];
-    value.replaceChildren(display(current.value), ...expiry);
+    value.replaceChildren(display(current.value, schema?.default), ...expiry);
     value.classList.toggle("changed", text !== null);
     actions.lastChild.hidden = current.value === undefined;
     text = changed;
@@ -218,8 +218,12 @@ function fieldRow(table, key) {
 }
 
 /** Values that are not JSON come as `{"$text": ...}` or `{"$base64": ...}`. */
-function display(value) {
-  if (value === undefined) return h("span", { class: "empty" }, "not set");
+function display(value, initial) {
+  if (value === undefined) {
+    const seen =
+      initial !== undefined && `, so it has its initial value ${JSON.stringify(initial)}`;
+    return h("span", { class: "empty" }, "not set", seen);
+  }
   if (typeof value?.$text === "string") return block(value.$text);
   if (typeof value?.$base64 === "string") {
     return h("div", {}, h("p", {}, badge("base64")), block(value.$base64));

@@ -13,7 +13,7 @@ const HTTP_DETAIL = new RegExp(
   [
     /\b(If-(None-)?Match|ETag|Idempotency-Key|Retry-After|X-Request-Timeout-Ms|Prefer:)/,
     /\b(GET|POST|PUT|PATCH|DELETE) (\/|\.\.\.|the )/,
-    /\?\w+=|\bsee member\b|\bof the API\b/,
+    /\?\w+=|\bAuthorization: |\bsee member\b|\bof the API\b/,
   ]
     .map(({ source }) => source)
     .join("|"),

@@ -10,7 +10,7 @@ import { submitOnce, writeIdempotent } from "./write.js";
 /**
  * A form for each method of a class document. `object` returns the id of the object to call, or an
  * empty text to call functions. `called` runs after each call that succeeded. `exists` returns
- * whether the page shows that the object exists; a call then does not create the object again.
+ * whether the page has shown that the object exists; a call then does not create the object again.
  */
 export function methodForms(document, object, called, exists = () => false) {
   const forms = document.methods.map((method) => {
@@ -75,7 +75,7 @@ function outcomes({ result: returned, error }) {
   };
   return [
     returned?.description && note("Returns", returned),
-    error && note("Can fail with", error),
+    error && typeName(error) !== "JSON" && note("Can fail with", error),
   ];
 }
 

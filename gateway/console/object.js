@@ -58,7 +58,7 @@ export async function object({ name, id, signal }) {
           document,
           () => id,
           changed,
-          () => fields.tag !== null,
+          () => fields.hasExisted,
         ),
       ),
       h(

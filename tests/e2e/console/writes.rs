@@ -137,7 +137,11 @@ fn edit_keeps_the_expiry_and_nothing_creates_a_deleted_object_again() {
         page.click("details[open] button", "Call").await;
         proxy.heal();
         page.see(".method .answer.bad", "no longer exists").await;
-        page.see("p", "A new write creates it again").await;
+        page.see("p", "To create it again, reload the page").await;
+        // The same holds after the page has noticed the deletion.
+        page.evaluate("document.querySelector('.method .answer.bad').remove()");
+        page.click("details[open] button", "Call").await;
+        page.see(".method .answer.bad", "no longer exists").await;
         for form in [".fields form", ".fields form", "details:not(.method) form"] {
             page.click(&format!("{form} button"), "Save").await;
             page.see(&format!("{form} .answer.bad"), "no longer exists")

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use oprc_tests::{Class, Cluster, Party, Plan, eventually, guests, heavy_components, run};
 use oprc_types::id::Digest;
@@ -148,5 +149,30 @@ fn class_that_does_not_compile_delays_no_host() {
         until_ready(&cluster, 0).await;
         let log = cluster.log(Party::Host(0));
         assert!(log.contains("cannot compile a deployed class"), "{log}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn long_deployment_continues_on_another_host_when_its_host_stops() {
+    run(async {
+        let cluster = Plan::of(3).own_compiled_code().start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let component = heavy_components::large(1);
+        let digest = Digest::of(&component);
+        let class = Class {
+            http: cluster.gateway(0),
+            name: "Large".to_owned(),
+        };
+
+        let host = cluster.catalog_leader().await;
+        let stop_host = async {
+            let _held = HeldCompiler::of(&cluster, host, digest).await;
+            // The gateway checks every 10 s whether it can keep the component.
+            tokio::time::sleep(Duration::from_secs(11)).await;
+            assert!(cluster.terminate(Party::Host(host)).await.success());
+        };
+        let (deployed, ()) = tokio::join!(class.redeploy(component, ""), stop_host);
+        deployed.expect(201);
     });
 }

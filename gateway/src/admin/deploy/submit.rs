@@ -19,7 +19,7 @@ use oprc_types::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
 use oprc_types::wire::{
     ClassDeployment, Deploy, DeployAnswer, DeployedClasses, Operation, PreviewDeployment,
 };
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout_at};
 
 use super::component::Component;
 use super::preview::DeploymentPreview;
@@ -37,9 +37,12 @@ use crate::http::{accepted, prefers_async, timed_out};
 /// Number of hosts that the gateway tries.
 const HOSTS_MAX: usize = 3;
 
-/// How long the gateway keeps a component that the host has received, to send it to another one if
-/// that host fails. A long compilation must not occupy the memory for request bodies.
-const RESEND_TIME: Duration = Duration::from_secs(10);
+/// The gateway keeps a component that the host has received, to send it to another host if that
+/// host stops or fails. At this interval, it checks whether it can spare the memory.
+const MEMORY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A long compilation gives up its components if more than this part of the memory for request
+/// bodies is in use.
+const SPARE_MEMORY_DIVISOR: usize = 4;
 
 /// Time that a deployment has to finish when the gateway stops. A compilation can take much longer.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(3);
@@ -249,11 +252,13 @@ async fn deploy_on_any_host<O: Operation>(
                 let compilation = with_time(context, DEPLOY_MS_MAX);
                 let call = compilation.call(Target::Node(host), Idempotency::None, |_| op.clone());
                 let mut answer = Box::pin(call);
-                let Ok(result) = timeout(RESEND_TIME, &mut answer).await else {
-                    drop(components);
-                    return Ok((host, answer.await?));
-                };
-                result
+                tokio::select! {
+                    result = &mut answer => result,
+                    () = memory_is_needed(context) => {
+                        drop(components);
+                        return Ok((host, answer.await?));
+                    }
+                }
             }
             // an upload alone deploys nothing
             Err(error) => Err(error.execution(Execution::NotRun)),
@@ -264,6 +269,17 @@ async fn deploy_on_any_host<O: Operation>(
         }
     }
     Err(last_error)
+}
+
+/// Ends at the first check at which requests use much of the memory for their bodies.
+async fn memory_is_needed(context: &Context) {
+    let memory = &context.state.limits.body_memory;
+    loop {
+        sleep(MEMORY_CHECK_INTERVAL).await;
+        if memory.in_use() > memory.units_max() / SPARE_MEMORY_DIVISOR {
+            return;
+        }
+    }
 }
 
 async fn send_all(components: &[Component], upload: &Context, host: NodeId) -> Result<()> {

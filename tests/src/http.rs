@@ -317,6 +317,7 @@ impl Call {
             .body(Full::new(self.body))
             .unwrap_or_else(|error| panic!("{what}: {error}"));
 
+        let _deployment = load_balancer::track_deployment(&what);
         let stand_in = load_balancer::stand_in(self.http.address(), &what);
         let http = stand_in.map_or(self.http, Http::at);
         let answer = tokio::time::timeout(ANSWER_PATIENCE, http.exchange(request, &what)).await;

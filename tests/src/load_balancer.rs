@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::mem::take;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::Reply;
 
@@ -19,6 +19,8 @@ const CALL_PATHS: [&str; 2] = ["/api/v1/classes/", "/api/v1/invocations/"];
 struct State {
     stand_ins: HashMap<SocketAddr, SocketAddr>,
     traffic: Traffic,
+    /// Each running deployment has a clone.
+    deployments: Arc<()>,
 }
 
 /// The requests for classes and their objects. Each attempt counts.
@@ -50,6 +52,11 @@ impl LoadBalancer {
         };
     }
 
+    /// Whether the request of a deployment waits for its response.
+    pub fn has_deployments(&self) -> bool {
+        Arc::strong_count(&state().get_or_insert_default().deployments) > 1
+    }
+
     /// The traffic since the last call.
     pub fn take_traffic(&self) -> Traffic {
         take(&mut state().get_or_insert_default().traffic)
@@ -61,6 +68,13 @@ impl LoadBalancer {
 pub(crate) fn stand_in(server: SocketAddr, what: &str) -> Option<SocketAddr> {
     let stand_in = state().as_ref()?.stand_ins.get(&server).copied();
     stand_in.filter(|_| is_call(what))
+}
+
+/// If a request is a deployment, it counts as running until the result is dropped.
+pub(crate) fn track_deployment(what: &str) -> Option<Arc<()>> {
+    let class = what.strip_prefix("PUT /api/v1/classes/")?;
+    let deployments = state().as_ref()?.deployments.clone();
+    (!class.contains('/')).then_some(deployments)
 }
 
 /// Records the end of a request.

@@ -12,7 +12,7 @@ use super::tuning::{Tuning, variable_of};
 const PREFIX: &str = "OPRC_";
 
 /// The variables that the SDKs, the installer and the scripts of the repository read or set.
-const OF_OTHER_PROGRAMS: [&str; 10] = [
+const OF_OTHER_PROGRAMS: [&str; 9] = [
     "OPRC_BINARY",
     "OPRC_CHECKOUT",
     "OPRC_DEV",
@@ -22,7 +22,6 @@ const OF_OTHER_PROGRAMS: [&str; 10] = [
     "OPRC_HOSTS",
     "OPRC_INSTALL_DIR",
     "OPRC_PGO",
-    "OPRC_PREVIOUS_BINARY",
 ];
 /// The prefixes of the variables of tests and benchmarks.
 const OTHER_PREFIXES: [&str; 3] = ["OPRC_BENCH_", "OPRC_SOAK_", "OPRC_TEST_"];

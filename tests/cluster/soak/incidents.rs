@@ -171,8 +171,15 @@ impl Operator {
         cluster.cli(&["backup", "verify", folder]).await.ok();
     }
 
-    /// Deletes the data of all hosts, and restores the last backup as the guide describes.
-    pub(super) async fn restore(&self) {
+    /// Archives the changes since the last backup.
+    pub(super) async fn archive(&self) {
+        let folder = self.backup_folder.path().to_str().unwrap();
+        self.cluster.cli(&["backup", "archive", folder]).await.ok();
+    }
+
+    /// Deletes the data of all hosts, and restores them as the guide describes, with further
+    /// `options` of the command.
+    pub(super) async fn restore(&self, options: &[&str]) {
         let cluster = &self.cluster;
         let code_link = cluster.data_dir(0).join("aot");
         let shared_code = code_link.read_link().unwrap();
@@ -186,8 +193,8 @@ impl Operator {
 
         let folder = self.backup_folder.path().to_str().unwrap();
         let target = format!("--data-dir={}", cluster.data_dir(0).display());
-        let restored = cluster.cli(&["backup", "restore", folder, &target]).await;
-        restored.ok();
+        let command = [&["backup", "restore", folder, &target], options].concat();
+        cluster.cli(&command).await.ok();
         symlink(shared_code, code_link).unwrap();
         cluster.start_host(0).await;
         for gateway in 0..GATEWAYS {

@@ -11,8 +11,10 @@ mod curves;
 mod incidents;
 mod large_values;
 mod notes;
+mod old_indexes;
 mod sagas;
 mod sampler;
+mod sessions;
 mod timers;
 mod upgrade;
 mod workloads;
@@ -132,7 +134,7 @@ impl Soak {
         self.cause(Incident::power_failure(), &round).await;
         round.stop_and_check().await;
 
-        self.operator.restore().await;
+        self.operator.restore(&[]).await;
         round.check_restored(&before, &after).await;
         println!("{:.0?}: the backup is restored", self.begin.elapsed());
     }

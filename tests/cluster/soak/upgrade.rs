@@ -1,16 +1,14 @@
-//! A cluster of the last release runs the workloads with components of that release's SDKs. It is
+//! A cluster of an old release runs the workloads with components of that release's SDKs. It is
 //! upgraded process by process, goes back, is upgraded again and finalised, and no call fails.
 //! `scripts/upgrade-test` provides the release.
 
-use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use futures::future::join_all;
 use oprc_tests::metrics::Metrics;
 use oprc_tests::{
-    Class, Cluster, LoadBalancer, Party, Reply, Traffic, encode, guests, oprc, root, run, seed,
-    within,
+    Class, Cluster, LoadBalancer, Party, Traffic, guests, oprc, root, run, seed, within,
 };
 use oprc_types::version::ClusterVersion;
 use rand::rngs::StdRng;
@@ -18,7 +16,9 @@ use serde_json::json;
 
 use super::clients::PATIENCE;
 use super::incidents::{GATEWAYS, HOSTS, Operator};
+use super::old_indexes::OldIndexes;
 use super::sagas::{Order, Saga};
+use super::sessions::{HOUR_MS, LONG_MS, OBJECTS_END_MS, Sessions};
 use super::workloads::{Round, Workloads};
 use super::{Output, plan};
 use crate::maintenance::{
@@ -37,13 +37,16 @@ const PROCESSES: [Party; HOSTS + GATEWAYS] = [
 
 /// Together they are larger than the log between two checkpoints.
 const FILLER_OBJECTS: usize = 500;
-const SEARCH_INDEX: &str = "[[class.index]]\nname = 'a'\nfields = ['name']\nwords = ['name']";
 
 #[test]
 #[ignore = "manual: `make upgrade-test` runs it"]
-fn last_release_is_upgraded_without_a_failed_call() {
-    let old = env::var_os("OPRC_PREVIOUS_BINARY").expect("scripts/upgrade-test names it");
-    let (old, new) = (PathBuf::from(old), oprc());
+fn old_release_is_upgraded_without_a_failed_call() {
+    let (old, new) = (guests::source().join("target/oprc"), oprc());
+    assert_ne!(
+        guests::source(),
+        root(),
+        "scripts/upgrade-test names the release"
+    );
 
     run(Box::pin(async {
         let secrets = tempfile::tempdir().unwrap();
@@ -52,11 +55,12 @@ fn last_release_is_upgraded_without_a_failed_call() {
         let _output = Output::create(&cluster, "upgrade-test");
         let old_version = stored_version(&cluster, 0);
         let workloads = Workloads::open(&cluster).await;
-        let people = People::open(&cluster).await;
         let mut operator = Operator::new(&cluster);
         let mut upgrade = Upgrade {
             cluster: cluster.clone(),
             filler: Class::deploy(&cluster, "Filler", guests::kv(), "").await,
+            indexes: OldIndexes::open(&cluster, old_version).await,
+            sessions: Sessions::open(&cluster, secrets.path()).await,
             balancer: LoadBalancer::start(),
             rng: seed::rng("upgrade"),
             begin: Instant::now(),
@@ -68,7 +72,15 @@ fn last_release_is_upgraded_without_a_failed_call() {
         first.progress().await;
         let before = first.note_counts();
         operator.back_up().await;
+        let archived = upgrade.filler.object("archived");
+        archived.put(&json!({ "n": 1 })).send().await.ok();
+        operator.archive().await;
         let after = first.note_counts();
+        // The archiver has pinned the logs in memory, so no host would need a snapshot.
+        for host in 0..HOSTS {
+            upgrade.replace_host(host).await;
+        }
+        upgrade.check_step("the old release runs", &first).await;
         upgrade.replace_all(&new, &first).await;
         first.stop_and_check().await;
 
@@ -89,7 +101,7 @@ fn last_release_is_upgraded_without_a_failed_call() {
 
         let mut round = workloads.start(&mut upgrade.rng).await;
         assert_eq!(stored_version(&cluster, 0), old_version);
-        people.finalize_and_search(&cluster).await;
+        upgrade.finalize().await;
         upgrade.check_step("finalised", &round).await;
         round.stop_and_check().await;
 
@@ -98,16 +110,22 @@ fn last_release_is_upgraded_without_a_failed_call() {
         join_all(waiting.iter().map(Order::ship)).await;
         upgrade.check_traffic();
 
+        upgrade.let_sessions_end().await;
+
         if old_version < ClusterVersion::NEWEST {
             check_is_refused(&cluster, &old).await;
         }
         cluster.install(&new);
-        operator.restore().await;
-        assert_eq!(stored_version(&cluster, 0), old_version);
-        first.check_restored(&before, &after).await;
-        people.finalize_and_search(&cluster).await;
-        join_all(waiting.iter().map(Order::ship)).await;
-        println!("the new program has restored the backup of the old one");
+        for (options, status) in [(&["--backup", "latest"][..], 404), (&[], 200)] {
+            operator.restore(options).await;
+            assert_eq!(stored_version(&cluster, 0), old_version);
+            archived.get().await.expect(status);
+            first.check_restored(&before, &after).await;
+            upgrade.finalize().await;
+            join_all(waiting.iter().map(Order::ship)).await;
+        }
+        upgrade.let_sessions_end().await;
+        println!("the new program has restored the backup and the archive of the old program");
     }));
 }
 
@@ -116,6 +134,8 @@ struct Upgrade {
     balancer: LoadBalancer,
     /// Its writes make the hosts purge their logs.
     filler: Class,
+    indexes: OldIndexes,
+    sessions: Sessions,
     rng: StdRng,
     begin: Instant,
     /// That of the steps so far.
@@ -129,7 +149,7 @@ impl Upgrade {
         cluster.install(program);
         for party in PROCESSES {
             match party {
-                Party::Host(host) => replace_host(cluster, host).await,
+                Party::Host(host) => self.replace_host(host).await,
                 Party::Gateway(gateway) => self.replace_gateway(gateway).await,
                 Party::Router => unreachable!("the cluster has none"),
             }
@@ -163,20 +183,73 @@ impl Upgrade {
         .await;
     }
 
+    async fn replace_host(&self, host: usize) {
+        let cluster = &self.cluster;
+        wait_until_upgradable(cluster, &[]).await;
+        self.let_deployments_end().await;
+        assert!(cluster.terminate(Party::Host(host)).await.success());
+        cluster.start_host(host).await;
+        let health = cluster.health(host);
+        within(PATIENCE, "the host is ready", || async {
+            let reply = health.get("/readyz").try_send().await.ok()?;
+            (reply.status == 200).then_some(())
+        })
+        .await;
+        settled(cluster).await;
+    }
+
+    /// A process that stops waits for its calls, but can interrupt a long deployment.
+    async fn let_deployments_end(&self) {
+        within(PATIENCE, "no deployment runs", || async {
+            (!self.balancer.has_deployments()).then_some(())
+        })
+        .await;
+    }
+
     async fn replace_gateway(&self, number: usize) {
         let cluster = &self.cluster;
         let gateway = cluster.gateway(number).address();
         let other = cluster.gateway((number + 1) % GATEWAYS).address();
         self.balancer.divert(gateway, Some(other));
+        self.let_deployments_end().await;
         assert!(cluster.terminate(Party::Gateway(number)).await.success());
         cluster.start_gateway(number).await;
         cluster.ready().await;
         self.balancer.divert(gateway, None);
     }
 
-    /// Checks that all workloads advance, and that the replicas have equal checksums.
+    async fn finalize(&self) {
+        let cluster = &self.cluster;
+        self.indexes.check_before_finalization().await;
+        within(PATIENCE, "the upgrade is finalised", || async {
+            (cluster.cli(&["cluster", "finalize"]).await.code == 0).then_some(())
+        })
+        .await;
+        self.indexes.check_after_finalization().await;
+        self.sessions.check(0).await;
+        self.sessions.check_exports(cluster).await;
+    }
+
+    /// Sets all clocks forward: to before and after the end of the long sessions, and to before and
+    /// after the end of the objects' lifetime.
+    async fn let_sessions_end(&self) {
+        for ahead_ms in [LONG_MS - HOUR_MS, LONG_MS, 23 * HOUR_MS] {
+            restart_ahead(&self.cluster, ahead_ms).await;
+            self.sessions.check(ahead_ms).await;
+        }
+        restart_ahead(&self.cluster, OBJECTS_END_MS).await;
+        self.sessions.are_deleted().await;
+        println!("{:.0?}: all sessions have ended", self.begin.elapsed());
+    }
+
+    /// Checks that all workloads advance, that the old data is right, and that the replicas have
+    /// equal checksums.
     async fn check_step(&mut self, step: &str, round: &Round) {
-        round.progress().await;
+        tokio::join!(
+            round.progress(),
+            self.indexes.check(),
+            self.sessions.check(0)
+        );
         check_replicas(&self.cluster).await;
         let (requests, failures) = self.add_traffic();
         assert!(requests > 0, "the balancer sees no requests");
@@ -204,19 +277,6 @@ impl Upgrade {
     }
 }
 
-async fn replace_host(cluster: &Cluster, host: usize) {
-    wait_until_upgradable(cluster, &[]).await;
-    assert!(cluster.terminate(Party::Host(host)).await.success());
-    cluster.start_host(host).await;
-    let health = cluster.health(host);
-    within(PATIENCE, "the host is ready", || async {
-        let reply = health.get("/readyz").try_send().await.ok()?;
-        (reply.status == 200).then_some(())
-    })
-    .await;
-    settled(cluster).await;
-}
-
 async fn check_is_refused(cluster: &Cluster, old: &Path) {
     assert!(cluster.terminate(Party::Host(0)).await.success());
     cluster.install(old);
@@ -225,43 +285,19 @@ async fn check_is_refused(cluster: &Cluster, old: &Path) {
     assert!(cluster.log(Party::Host(0)).contains("use a newer release"));
 }
 
-/// Objects of the old release, for an index of their words.
-struct People(Class);
-
-impl People {
-    async fn open(cluster: &Cluster) -> Self {
-        let class = Class::deploy(cluster, "Person", guests::kv(), "").await;
-        for (id, name) in [("a", "Lee, Benjamín"), ("b", "Ben Li")] {
-            let object = class.object(id);
-            object.put(&json!({ "name": name })).send().await.ok();
-        }
-        Self(class)
+/// Kills all processes, and starts them with clocks that are `ahead_ms` ahead.
+async fn restart_ahead(cluster: &Cluster, ahead_ms: u64) {
+    let offset = ahead_ms.to_string();
+    let env = [("OPRC_TEST_CLOCK_OFFSET_MS", offset.as_str())];
+    for party in PROCESSES {
+        cluster.kill(party);
     }
-
-    /// The first release lacks the search, so both requests are refused until it is finalised.
-    async fn finalize_and_search(&self, cluster: &Cluster) {
-        if stored_version(cluster, 0) == ClusterVersion::OLDEST {
-            for refusal in [self.add_index().await, self.search().await] {
-                let hint = refusal.expect(409).json()["hint"].to_string();
-                assert!(hint.contains("oprc cluster finalize"), "{hint}");
-            }
-        }
-
-        within(PATIENCE, "the upgrade is finalised", || async {
-            (cluster.cli(&["cluster", "finalize"]).await.code == 0).then_some(())
-        })
-        .await;
-        self.add_index().await.ok();
-        let found = self.search().await.ok().json();
-        assert_eq!(found["items"], json!([{ "id": "a", "version": 1 }]));
+    for host in 0..HOSTS {
+        cluster.start_host_with(host, &env).await;
     }
-
-    async fn add_index(&self) -> Reply {
-        self.0.redeploy(guests::kv(), SEARCH_INDEX).await
+    for gateway in 0..GATEWAYS {
+        cluster.start_gateway_with(gateway, &env).await;
     }
-
-    async fn search(&self) -> Reply {
-        let path = format!("{}/objects?where={}", self.0.path(), encode("name~=ben le"));
-        self.0.http.get(path).send().await
-    }
+    cluster.ready().await;
+    settled(cluster).await;
 }

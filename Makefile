@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test lint fmt dist image bench bench-compare bench-conduit docs cli-reference fixture formats deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop board cluster cluster-stop test test-all fuzz simulate soak upgrade-test old-programs lint fmt dist image bench bench-compare bench-conduit docs cli-reference fixture formats deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -14,7 +14,8 @@ help:
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
 	@echo 'make simulate       run 10,000 simulated clusters with random faults'
 	@echo 'make soak           run all kinds of work in one cluster for an hour, among random faults (OPRC_SOAK_SECONDS=300)'
-	@echo 'make upgrade-test   upgrade a cluster of the last release under that load, go back, and finalise'
+	@echo 'make upgrade-test   upgrade a cluster of each release under that load, go back, and finalise'
+	@echo 'make old-programs   run the tutorials and examples of the last release with this source'
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: archive, npm packages, wheels, crate, content of the container image'
 	@echo 'make image          build the container image oprc with Docker or podman, also on macOS'
@@ -74,6 +75,9 @@ soak:
 
 upgrade-test:
 	@scripts/upgrade-test
+
+old-programs:
+	@scripts/old-programs
 
 lint: setup
 	@scripts/lint

@@ -131,7 +131,7 @@ jobs:
         run: make ci
       # With the settings of .ci/run, whose dependencies are in the cache.
       - if: github.event_name == 'schedule' || inputs.all-tests
-        run: make test-all proto-check upgrade-test
+        run: make test-all proto-check upgrade-test old-programs
         env:
           CARGO_INCREMENTAL: "0"
           CARGO_PROFILE_DEV_CODEGEN_UNITS: "1"

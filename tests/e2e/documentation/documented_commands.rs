@@ -8,14 +8,16 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use oprc_tests::page_steps::{Step, steps};
 use oprc_tests::{copy, free_port, guests, oprc, require, root, tool_dir};
 
 /// What the commands need of the repository.
-const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"];
+const COPIED: [&str; 3] = ["Makefile", "guest-examples", "scripts"];
+/// What the examples need of it to be built.
+const SDKS: [&str; 2] = ["sdk", "wit"];
 /// A session ends after this time, whatever it is doing. The test runner would stop all tests a
 /// minute later.
 const SESSION_SECONDS_MAX: &str = "840";
@@ -101,19 +103,28 @@ fn matches(text: &str, pattern: &str) -> bool {
 /// A copy of the repository, and a directory for what the commands print.
 pub(crate) struct Session {
     dir: tempfile::TempDir,
+    program: PathBuf,
 }
 
 impl Session {
     pub(crate) fn new() -> Self {
+        Self::of(root(), root(), oprc())
+    }
+
+    /// A copy of the source in `tree`, with the SDKs of the source in `sdk_tree`. The commands find
+    /// `program` as `oprc`.
+    pub(crate) fn of(tree: &Path, sdk_tree: &Path, program: PathBuf) -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let repository = dir.path().join("oprc");
         fs::create_dir_all(repository.join("target")).unwrap();
-        for name in COPIED {
-            copy(&root().join(name), &repository.join(name)).unwrap();
+        for (from, names) in [(tree, &COPIED[..]), (sdk_tree, &SDKS)] {
+            for name in names {
+                copy(&from.join(name), &repository.join(name)).unwrap();
+            }
         }
-        std::os::unix::fs::symlink(oprc(), repository.join("target/oprc")).unwrap();
+        std::os::unix::fs::symlink(&program, repository.join("target/oprc")).unwrap();
         guests::provide_wasm_targets(dir.path());
-        Self { dir }
+        Self { dir, program }
     }
 
     /// The directory in which the commands begin.
@@ -181,7 +192,7 @@ impl Session {
         shell.env("CARGO_BUILD_BUILD_DIR", tool_dir("guests").unwrap());
         // so that `make cluster` does not build the product; warnings are what a terminal shows
         shell
-            .env("OPRC_BINARY", oprc())
+            .env("OPRC_BINARY", &self.program)
             .env("OPRC_LOG", "warn")
             .env(
                 "CARGO_NET_OFFLINE",

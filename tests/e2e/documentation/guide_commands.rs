@@ -11,8 +11,8 @@
 use std::path::Path;
 use std::{env, fs};
 
+use oprc_tests::guests;
 use oprc_tests::page_steps::{Step, steps, variants};
-use oprc_tests::{guests, root};
 
 use crate::documentation::documented_commands::{Network, Session};
 
@@ -101,7 +101,10 @@ pub(crate) fn pages_with_tools() -> Vec<(String, Tool)> {
 
 /// Runs all `pages`, and then reports each one that has failed.
 fn check(pages: &[Page]) {
-    let failures: Vec<_> = pages.iter().filter_map(|page| page.run().err()).collect();
+    let failures: Vec<_> = pages
+        .iter()
+        .filter_map(|page| page.run(&Session::new()).err())
+        .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
@@ -114,22 +117,28 @@ pub(crate) enum Tool {
 }
 
 /// A page that has commands.
-struct Page {
+pub(super) struct Page {
     part: &'static str,
     /// Relative to the repository.
-    path: String,
-    text: String,
+    pub(super) path: String,
+    pub(super) text: String,
 }
 
 impl Page {
     fn all() -> Vec<Self> {
-        let mut pages = Self::read("start", "README.md".to_owned());
+        let mut pages = Self::of_guide();
         pages.extend(Self::read(
             "build",
             "docs/reference/experimental.md".to_owned(),
         ));
+        pages
+    }
+
+    /// The README and the guide of [`guests::source`].
+    pub(super) fn of_guide() -> Vec<Self> {
+        let mut pages = Self::read("start", "README.md".to_owned());
         for part in PARTS {
-            for file in fs::read_dir(root().join("docs").join(part)).unwrap() {
+            for file in fs::read_dir(guests::source().join("docs").join(part)).unwrap() {
                 let name = file.unwrap().file_name();
                 pages.extend(Self::read(part, format!("docs/{part}/{}", name.display())));
             }
@@ -140,7 +149,7 @@ impl Page {
 
     /// One page for each alternative in the file, or a single page if the file has none.
     fn read(part: &'static str, path: String) -> Vec<Self> {
-        let text = fs::read_to_string(root().join(&path)).unwrap();
+        let text = fs::read_to_string(guests::source().join(&path)).unwrap();
         let variants = variants(&text);
         if variants.is_empty() {
             return vec![Self { part, path, text }];
@@ -154,7 +163,7 @@ impl Page {
     }
 
     /// The first package manager that the page runs.
-    fn tool(&self) -> Option<Tool> {
+    pub(super) fn tool(&self) -> Option<Tool> {
         let steps = steps(&self.text);
         let mut commands = steps.iter().flat_map(|step| step.command.split("&&"));
         commands.find_map(|command| match command.split_whitespace().next()? {
@@ -166,8 +175,7 @@ impl Page {
     }
 
     /// Runs the commands. The error describes those that did not do what the page says.
-    fn run(&self) -> Result<(), String> {
-        let session = Session::new();
+    pub(super) fn run(&self, session: &Session) -> Result<(), String> {
         let repository = session.repository();
         add_components(&repository);
         fs::create_dir_all(repository.join("etc/oprc")).unwrap();
@@ -189,7 +197,7 @@ impl Page {
 
 /// The step that defines the functions of `guide_commands.sh`.
 pub(crate) fn source_functions() -> Step {
-    let file = root().join("tests/e2e/documentation/guide_commands.sh");
+    let file = guests::source().join("tests/e2e/documentation/guide_commands.sh");
     Step::new(format!("source {}", file.display()))
 }
 

@@ -7,6 +7,7 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs};
 
 use oprc_tests::page_steps::steps;
@@ -15,7 +16,6 @@ use serde::Deserialize;
 
 use super::documented_commands::{Network, Session};
 use super::guide_commands::Page;
-use crate::guest_languages::projects::shell;
 
 /// Which SDKs build the programs.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -154,10 +154,9 @@ impl Trial {
         let mut network = Network::Shared;
         // `make board` needs a network in which its ports are free, and that has no registry.
         if folder.ends_with("/board") {
-            shell(
-                &project,
-                "npm install --silent && ../../scripts/setup --board",
-            );
+            let mut shell = Command::new("sh");
+            shell.args(["-c", "npm install --silent && ../../scripts/setup --board"]);
+            assert!(shell.current_dir(&project).status().unwrap().success());
             network = Network::Isolated;
         }
         let readme = fs::read_to_string(project.join("README.md")).unwrap();

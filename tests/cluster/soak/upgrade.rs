@@ -108,7 +108,8 @@ fn old_release_is_upgraded_without_a_failed_call() {
         // The code of today's SDKs continues the workflows that the old ones have begun.
         join_all(workloads.sagas.iter().map(Saga::deploy_rebuilt)).await;
         join_all(waiting.iter().map(Order::ship)).await;
-        upgrade.check_traffic();
+        // The following steps kill processes, so their requests do not count.
+        upgrade.add_traffic();
 
         upgrade.let_sessions_end().await;
 
@@ -126,6 +127,7 @@ fn old_release_is_upgraded_without_a_failed_call() {
         }
         upgrade.let_sessions_end().await;
         println!("the new program has restored the backup and the archive of the old program");
+        upgrade.check_traffic();
     }));
 }
 
@@ -269,8 +271,7 @@ impl Upgrade {
         counts
     }
 
-    fn check_traffic(&mut self) {
-        self.add_traffic();
+    fn check_traffic(&self) {
         let Traffic { requests, failures } = &self.traffic;
         assert_eq!(failures.len(), 0, "failures among {requests} requests");
         println!("none of {requests} requests has failed");

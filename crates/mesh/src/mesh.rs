@@ -38,6 +38,9 @@ use oprc_types::wire::{
 /// How long [`Mesh::close`] waits for the requests that run no call, such as a long poll or the
 /// wait for a deployment. Their senders continue with another host.
 const OTHER_REQUESTS_WAIT: Duration = Duration::from_secs(5);
+/// How long a leaving host keeps its links after its last request. Requests that are on their way
+/// get a rejection, and so can be retried elsewhere. A closed link would leave their outcome open.
+const LINGER: Duration = Duration::from_millis(250);
 
 /// How long [`Mesh::is_id_in_use`] waits to see any other host.
 const FIRST_HOST_WAIT: Duration = Duration::from_secs(1);
@@ -377,6 +380,9 @@ impl Mesh {
         let drained = tokio::time::timeout(OTHER_REQUESTS_WAIT, self.node.tasks.wait()).await;
         if drained.is_err() {
             tracing::warn!("left the mesh although requests were still running");
+        }
+        if self.node.id.is_some() && self.session().is_some() {
+            tokio::time::sleep(LINGER).await;
         }
         self.node.handler.write().take();
         self.node.datagram_receiver.write().take();

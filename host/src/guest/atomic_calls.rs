@@ -55,6 +55,7 @@ pub(super) async fn call(
             // The transaction has too many objects. A limit of the called method would be part of
             // the answer.
             Err(problem) if problem.kind() == Code::WriteLimit => return Err(problem),
+            Err(problem) if is_lost(&problem) => return Err(lost(&callee.to_string(), &problem)),
             Err(problem) => problem,
         };
 
@@ -118,6 +119,20 @@ fn has_not_run(problem: &Problem) -> bool {
     }
 }
 
+/// Whether the callee's host has stopped or failed while it may have had the call.
+fn is_lost(problem: &Problem) -> bool {
+    problem.kind() == Code::Unavailable && problem.execution() == Execution::Unknown
+}
+
+/// The transaction is rolled back, so the lost call has no effect even if it has run. The gateway
+/// or host that has sent the atomic method retries it after this error.
+fn lost(subject: &str, problem: &Problem) -> Problem {
+    Problem::not_run(
+        Code::Unavailable,
+        format!("{subject} gave no answer: {problem}"),
+    )
+}
+
 /// Whether the call has not run, and may run a little later.
 fn is_overloaded(problem: &Problem) -> bool {
     problem.kind() == Code::Overloaded && problem.execution() == Execution::NotRun
@@ -146,6 +161,20 @@ fn rolled_back(subject: &str, problem: Problem) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn transaction_with_a_lost_call_is_retried_at_each_depth() {
+        let broken = Problem::new(Code::Unavailable, "x").with_execution(Execution::Unknown);
+        assert!(is_lost(&broken));
+        let of_callee = lost("C/o.m", &broken);
+        assert!(is_retriable(&of_callee, Idempotency::None));
+        assert!(is_retriable(
+            &rolled_back("B/o.m", of_callee),
+            Idempotency::None
+        ));
+        // The search for a leader has taken its time already.
+        assert!(!is_lost(&Problem::not_run(Code::Unavailable, "x")));
+    }
 
     #[test]
     fn rollback_for_lack_of_memory_or_time_is_not_a_conflict() {

@@ -208,7 +208,7 @@ async fn query_of_an_index_that_is_being_built_is_rejected() {
     let indexes = json(server.get("/classes/Order"), 200).await["indexes"].take();
     assert_eq!(
         indexes,
-        value!([{ "name": "by-due", "fields": ["due"], "state": "building" }])
+        value!([{ "name": "by-due", "fields": ["due"], "unique": false, "state": "building" }])
     );
     let missing = problem(
         server.get("/classes/Order/objects?where=size=1"),

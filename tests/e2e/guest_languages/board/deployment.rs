@@ -7,7 +7,7 @@ use std::process::Command;
 
 use oprc_tests::{
     Class, Cli, Cluster, Http, Minio, PATIENCE, Plan, Process, Proxy, eventually, free_port,
-    within, write_secret,
+    require_program, within, write_secret,
 };
 
 pub(super) const WEBHOOK_SECRET: &str = "c2lnbmVk";
@@ -91,6 +91,7 @@ impl Deployment {
 
     /// Runs the example's sender of webhooks, and returns the status that it has printed.
     pub(super) fn send_webhook(&self, secret: &str, arguments: &[&str]) -> String {
+        require_program("node", &["--version"]);
         let done = Command::new("node")
             .arg(self.project.join("local/send_webhook.js"))
             .args(arguments)

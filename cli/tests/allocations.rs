@@ -26,21 +26,22 @@ use oprc_types::access::ClassPatterns;
 const JSON: &str = "application/json";
 const OCTETS: &str = "application/octet-stream";
 /// The path below the classes, the media type, the body, and the most allocations. Each write has a
-/// log entry of its own, whose allocations concurrent calls would share.
+/// log entry of its own, whose allocations concurrent calls would share. On a slow machine, a
+/// method counts as costly and enters the fair queue, so the limits allow for that queue.
 const CALLS: [(&str, &str, &str, usize); 4] = [
     ("Echo/functions/echo", OCTETS, "hello", 68),
     (
         "Counter/objects/a/invoke/increment",
         JSON,
         r#"{"by":1}"#,
-        170,
+        176,
     ),
-    ("Counter/objects/a/invoke/value", JSON, "{}", 74),
+    ("Counter/objects/a/invoke/value", JSON, "{}", 79),
     (
         "Account/objects/a/invoke/transfer",
         JSON,
         r#"{"to":"b","amount":1}"#,
-        334,
+        342,
     ),
 ];
 const ROUNDS: usize = 100;

@@ -57,16 +57,16 @@ pub(super) async fn check_deployment(
         let view = host.odgm.catalog().view();
         let misspelt = check_callees(&view, deploy, part, &component, &mut own_warnings);
         objections.extend(consent.overrule(misspelt, deploy.force, &mut own_warnings));
-        match check_sharing(deploy, part, &component) {
-            Ok(warning) => own_warnings.extend(warning),
-            Err(problem) => refusals.push(problem),
-        }
         let mut confined = part.clone();
         if !deploy.unconfine {
             match keep_confinement(host, &mut confined) {
                 Ok(notice) => own_warnings.extend(notice),
                 Err(problem) => refusals.push(problem),
             }
+        }
+        match check_sharing(&view, deploy, &confined, &component) {
+            Ok(warning) => own_warnings.extend(warning),
+            Err(problem) => refusals.push(problem),
         }
         warnings.push(own_warnings);
         let checked = check_revision(host, &component, deploy, confined).await;

@@ -260,7 +260,26 @@ async fn project_is_warned_of_exports_that_it_has_not_assigned(kind: Kind) {
     assert_eq!(warnings(METER, &serving).await, [false, false]);
 }
 
+async fn separate_deployments_do_not_expose_a_private_method(kind: Kind) {
+    let server = Server::start(kind).await;
+    let plain = Class::deploy(&server, "Plain", guests::departments(), LEDGER).await;
+    let meter = Class::deploy(&server, "Meter", guests::departments(), METER).await;
+    let exposing = plain.redeploy(guests::departments(), "").await;
+    let private_in_meter = format!("private in {}", meter.name);
+    let refusal = exposing.problem(Code::Invalid);
+    assert_has(&refusal["detail"], &private_in_meter);
+
+    // The method becomes private after the other class has got all interfaces.
+    let public = "interface = 'meter'";
+    meter.redeploy(guests::departments(), public).await.ok();
+    plain.redeploy(guests::departments(), "").await.ok();
+    let exposed = meter.redeploy(guests::departments(), METER).await;
+    let refusal = exposed.problem(Code::Invalid);
+    assert_has(&refusal["detail"], &private_in_meter);
+}
+
 embedded!(
+    separate_deployments_do_not_expose_a_private_method,
     keys_outlast_an_upload_without_a_manifest_and_a_restart,
     class_with_an_interface_gets_the_handler_and_the_rule_only_on_request,
     project_is_warned_of_exports_that_it_has_not_assigned,

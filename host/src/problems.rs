@@ -56,6 +56,12 @@ pub(crate) fn is_outcome(problem: &Problem) -> bool {
     )
 }
 
+/// Whether a failure is an answer that the caller can act on: the method's own error, or a value
+/// that a unique index has already. The host neither retries such a call nor pauses its workflow.
+pub(crate) fn is_business_error(problem: &Problem) -> bool {
+    matches!(problem.kind(), Code::FunctionError | Code::UniqueViolation)
+}
+
 /// The result of a run with these external effects.
 ///
 /// # Errors

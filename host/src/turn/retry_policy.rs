@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use super::replies;
 use super::request::{Delivery, TurnSource};
-use crate::problems::is_transient;
+use crate::problems::{is_business_error, is_transient};
 
 /// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the
 /// class's `wall_ms`.
@@ -223,8 +223,8 @@ pub(crate) fn decide_retry(
 ///
 /// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor
 /// leaves dead letters. No failed turn ends a workflow that has begun: a deployment can repair it,
-/// and it may have something to compensate. For the same reason, only the method's own error ends a
-/// step, or a refusal of the client that the step is made for.
+/// and it may have something to compensate. For the same reason, only a
+/// [business error](is_business_error) ends a step, or a refusal of the step's client.
 pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
     let is_from_outside = match source {
         _ if source.kind() == Some(MessageKind::ResumedWorkflow) => return false,
@@ -233,13 +233,14 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         } => is_from_outside,
         _ if source.has_reply() && is_refusal(problem) => return true,
         TurnSource::Message { delivery, .. } if delivery.is_step => {
-            return problem.kind() == Code::FunctionError;
+            return is_business_error(problem);
         }
         _ if source.has_reply() => false,
         _ => return false,
     };
     match problem.kind() {
         Code::FunctionError
+        | Code::UniqueViolation
         | Code::Invalid
         | Code::MissingIndex
         | Code::PayloadTooLarge
@@ -386,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_error_ends_a_step_and_its_callee_counts_no_attempts() {
+    fn only_a_business_error_ends_a_step_and_its_callee_counts_no_attempts() {
         let step = Delivery {
             is_step: true,
             ..delivery(1_000)
@@ -394,10 +395,9 @@ mod tests {
         for code in [Code::Trap, Code::NotFound, Code::Denied, Code::Invalid] {
             assert_eq!(action_after(code, step), SettleAction::Retry, "{code:?}");
         }
-        assert_eq!(
-            action_after(Code::FunctionError, step),
-            SettleAction::Consumed
-        );
+        for code in [Code::FunctionError, Code::UniqueViolation] {
+            assert_eq!(action_after(code, step), SettleAction::Consumed, "{code:?}");
+        }
         assert_eq!(
             action_after(Code::NondeterministicReplay, step),
             SettleAction::Dead
@@ -510,6 +510,7 @@ mod tests {
         let is_final = |code| is_final(&Problem::new(code, "x"), invocation(0));
         for code in [
             Code::FunctionError,
+            Code::UniqueViolation,
             Code::Invalid,
             Code::PayloadTooLarge,
             Code::ReentrantCall,

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use oprc_odgm::{JournalEntry, JournalEvent, RunStart, SentAttempt, StepEnd, StepStart};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
 use oprc_wasm::is_refusal;
 use oprc_wasm::journal::hash_parts;
 use sha2::Digest as _;
+
+use crate::problems::is_business_error;
 
 /// The place of an entry in its journal. Deleted entries leave gaps.
 pub(super) type Position = u64;
@@ -69,10 +71,10 @@ pub(super) enum AttemptState {
     Failed(Position),
 }
 
-/// Whether a reply is a result, a method's own error, a refusal of the client, a timeout or a
+/// Whether a reply is a result, a business error, a refusal of the client, a timeout or a
 /// cancellation. Anything else is an accident, which another attempt may not have.
 pub(super) fn is_answer(reply: &Outcome) -> bool {
-    let is_final = |problem: &Problem| problem.kind() == Code::FunctionError || is_refusal(problem);
+    let is_final = |problem: &Problem| is_business_error(problem) || is_refusal(problem);
     match reply.kind() {
         OutcomeKind::Returned | OutcomeKind::Cancelled | OutcomeKind::TimedOut => true,
         OutcomeKind::Failed => reply.problem.as_deref().is_some_and(is_final),

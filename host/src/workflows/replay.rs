@@ -734,10 +734,11 @@ impl WorkflowSteps for Replay {
 
         let reason = failure.detail.trim_end_matches(NOTHING_WRITTEN);
         let detail = format!("the step `{name}` failed: {reason}");
-        let refusal = outcome.problem.as_deref().filter(|it| is_refusal(it));
+        let keeps_code = |it: &&Problem| is_refusal(it) || it.kind() == Code::UniqueViolation;
+        let refusal = outcome.problem.as_deref().filter(keeps_code);
         let problem = match (outcome.kind(), refusal) {
             (OutcomeKind::Cancelled, _) => cancelled(),
-            // As after a nested call, the client gets the refusal that the code has not caught.
+            // As after a nested call, the client gets the refusal or violation that is not caught.
             (OutcomeKind::Failed, Some(refusal)) => Problem::new(refusal.kind(), reason.to_owned())
                 .hint(refusal.hint.clone())
                 .public(),

@@ -1,6 +1,7 @@
 //! When a step, a message or a task of a user's call reaches a public method of another object, the
 //! `authorize` of that object decides.
 
+use oprc_tests::scripted::unique_index;
 use oprc_tests::{Class, Kind, Object, both, embedded, eventually, guests};
 use serde_json::{Value, json};
 
@@ -10,6 +11,7 @@ use crate::messaging::async_invocations::{accepted, decided, later};
 
 both!(callee_of_a_step_refuses_a_stranger);
 embedded!(
+    step_fails_at_once_if_its_callee_violates_a_unique_index,
     receiver_refuses_the_messages_and_tasks_of_a_stranger,
     message_of_an_object_to_itself_passes_its_user_on,
     timers_and_granted_messages_keep_the_rights_of_the_class
@@ -71,6 +73,19 @@ async fn callee_of_a_step_refuses_a_stranger(kind: Kind) {
     let outcome = consult(&own, "whoami").await;
     let identity: Value = serde_json::from_str(outcome["result"].as_str().unwrap()).unwrap();
     assert_eq!(identity[0], "eve");
+}
+
+async fn step_fails_at_once_if_its_callee_violates_a_unique_index(kind: Kind) {
+    let (app, rooms, own) = start(kind).await;
+    let _logs_on_panic = app.server.show_logs_on_panic();
+    let one_room = MANIFEST.to_owned() + &unique_index(&["member:eve"]);
+    rooms.redeploy(guests::private_room(), &one_room).await.ok();
+
+    let second = own.method("consult").json(&json!(["second", "create"]));
+    let workflow = accepted(&later(second).send().await);
+    let outcome = decided(&own.class, &workflow).await;
+    assert_eq!(outcome["problem"]["code"], "unique-violation", "{outcome}");
+    assert_eq!(rooms.work("").await, [] as [Value; 0]);
 }
 
 async fn receiver_refuses_the_messages_and_tasks_of_a_stranger(kind: Kind) {

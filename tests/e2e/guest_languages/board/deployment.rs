@@ -30,6 +30,7 @@ pub(super) struct Deployment {
 impl Deployment {
     /// Deploys a copy of the example that is built already, and changes the ports in its manifest.
     pub(super) async fn start(project: &Path) -> Self {
+        require_program("node", &["--version"]);
         let port = free_port();
         let root_key = Cli::run(&["key", "token"], project, &[], None).await.ok();
         let cluster = start_cluster(project, port, root_key.trim()).await;
@@ -91,7 +92,6 @@ impl Deployment {
 
     /// Runs the example's sender of webhooks, and returns the status that it has printed.
     pub(super) fn send_webhook(&self, secret: &str, arguments: &[&str]) -> String {
-        require_program("node", &["--version"]);
         let done = Command::new("node")
             .arg(self.project.join("local/send_webhook.js"))
             .args(arguments)

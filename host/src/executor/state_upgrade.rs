@@ -13,6 +13,7 @@ use oprc_odgm::{Change, Rejection};
 use oprc_types::catalog::{ClassLimits, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{FieldKey, MethodName};
+use oprc_types::indexes::ComputedPath;
 use oprc_types::limits::MEMORY_MIB;
 use oprc_types::wire::Invoke;
 use oprc_wasm::ClientCall;
@@ -120,8 +121,8 @@ pub(crate) async fn run_hook(
     })
 }
 
-/// Checks that an upgrade leaves no field with a computed initial value missing. Otherwise the
-/// object would need one upgrade after another.
+/// Checks that an upgrade leaves no computed initial value missing. Otherwise the object would
+/// need one upgrade after another.
 fn check_computed_fields(
     class: &LoadedClass,
     snapshot: &TurnSnapshot,
@@ -131,13 +132,18 @@ fn check_computed_fields(
     if write.change == Change::Delete {
         return Ok(());
     }
-    for key in &class.computed_fields {
-        let is_missing = match write.value(key) {
-            Some(written) => written.is_none(),
-            None => !write.keeps(key) || snapshot.live_field(&FieldKey::parse(key)?)?.is_none(),
+    for name in &class.computed_fields {
+        let path = ComputedPath::parse(name);
+        let is_missing = match write.value(path.key) {
+            Some(written) => path.is_missing_in(written),
+            None if write.keeps(path.key) => {
+                let content = snapshot.live_field(&FieldKey::parse(path.key)?)?;
+                path.is_missing_in(content.as_deref())
+            }
+            None => path.is_missing_in(None),
         };
         if is_missing {
-            let detail = format!("it has not stored the computed initial value of {key}");
+            let detail = format!("it has not stored the computed initial value of {name}");
             return Err(Problem::new(Code::Trap, detail)
                 .hint("store the field in the upgrade hook, or give it a constant initial value"));
         }

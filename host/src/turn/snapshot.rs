@@ -13,6 +13,7 @@ use oprc_odgm::{
 use oprc_types::catalog::{Class, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::indexes::ComputedPath;
 use oprc_types::key_range::KeyRange;
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{ConnectionId, Field, Tag};
@@ -237,7 +238,7 @@ impl TurnSnapshot {
         Ok(stored != current)
     }
 
-    /// Whether the object is [outdated](Self::is_outdated), or lacks one of the `computed` fields.
+    /// Whether the object is [outdated](Self::is_outdated), or lacks one of the `computed` paths.
     /// A method runs only afterwards, because its own queries could otherwise wait for the upgrade.
     ///
     /// # Errors
@@ -250,8 +251,10 @@ impl TurnSnapshot {
         if self.is_outdated(class)? {
             return Ok(true);
         }
-        for key in computed.iter().filter(|_| self.head.is_some()) {
-            if self.live_field(&FieldKey::parse(key)?)?.is_none() {
+        for path in computed.iter().filter(|_| self.head.is_some()) {
+            let path = ComputedPath::parse(path);
+            let content = self.live_field(&FieldKey::parse(path.key)?)?;
+            if path.is_missing_in(content.as_deref()) {
                 return Ok(true);
             }
         }

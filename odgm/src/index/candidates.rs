@@ -2,8 +2,8 @@
 //! what that has read.
 
 use oprc_types::id::{ClassId, ObjectId};
-use oprc_types::indexes::IndexField;
 use oprc_types::indexes::search_terms::Search;
+use oprc_types::indexes::{ComputedPath, IndexField};
 use oprc_types::wire::{ComparedField, QueryObjects};
 
 use super::filter::Predicate;
@@ -85,10 +85,9 @@ impl<'q> Candidates<'q> {
         self.objects_read += 1;
 
         let compared = || query.compared.iter().map(ComparedField::parsed);
-        let computed = compared()
-            .filter(|it| it.is_computed())
-            .map(IndexField::key);
-        let computed = computed.chain(query.computed_fields.iter().map(String::as_str));
+        let returned = query.computed_fields.iter().map(String::as_str);
+        let computed = compared().flat_map(IndexField::computed_paths);
+        let computed = computed.chain(returned.map(ComputedPath::parse));
         if (is_used || self.compare_values())
             && (object.is_outdated_in(&query.index)? || object.lacks_any(computed)?)
         {

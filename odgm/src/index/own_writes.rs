@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use oprc_types::catalog::{Index, STATE_VERSION_FIELD};
 use oprc_types::id::{ClassId, ObjectId};
+use oprc_types::indexes::ComputedPath;
 use oprc_types::wire::{FieldWrite, Tag};
 
 use super::outdated_rows::{is_outdated, version_in};
@@ -134,14 +135,14 @@ impl QueriedObject<'_> {
         })
     }
 
-    /// Whether the object needs an upgrade because one of these fields is missing, whose initial
-    /// values are computed. A transaction's own objects wait for its commit.
+    /// Whether the object needs an upgrade because one of these computed values is missing. A
+    /// transaction's own objects wait for its commit.
     pub(super) fn lacks_any<'k>(
         &self,
-        computed: impl IntoIterator<Item = &'k str>,
+        computed: impl IntoIterator<Item = ComputedPath<'k>>,
     ) -> Result<bool, OdgmError> {
-        for key in computed.into_iter().filter(|_| self.write.is_none()) {
-            if self.value(key)?.is_none() {
+        for path in computed.into_iter().filter(|_| self.write.is_none()) {
+            if path.is_missing_in(self.value(path.key)?.as_deref()) {
                 return Ok(true);
             }
         }

@@ -557,9 +557,9 @@ impl QueriedPartition {
             let Some(queried) = self.find(class, &object)? else {
                 continue;
             };
-            let computed = query.index.parsed_fields().filter(|it| it.is_computed());
+            let fields = query.index.parsed_fields();
             if queried.is_outdated_in(&query.index)?
-                || queried.lacks_any(computed.map(IndexField::key))?
+                || queried.lacks_any(fields.flat_map(IndexField::computed_paths))?
             {
                 outdated.push(queried.id()?);
                 continue;

@@ -205,7 +205,7 @@ impl FieldValues<'_> {
     pub(super) fn set(&mut self, content: Option<&[u8]>) {
         for (field, value) in &mut self.values {
             value.whole.clear();
-            value.is_unknown = field.is_computed() && content.is_none();
+            value.is_unknown = field.computed_paths().any(|it| it.is_missing_in(content));
             let scalar = push_field(&mut value.whole, *field, content);
             if !value.skips_words {
                 value.elements = element_keys(*field, content.unwrap_or_default(), &scalar);

@@ -28,7 +28,7 @@ from .codec import (
     is_tolerant,
     more_general,
 )
-from .defaults import declared_default, default_of
+from .defaults import default_of, member_default
 from .errors import ValueMismatch, shown
 from .hints import qualifiers, type_hints
 from .names import letters
@@ -260,7 +260,7 @@ class RecordCodec(Codec):
             }
             definitions[key]["properties"] = {
                 name: member.schema(definitions)
-                | (declared_default(self._fields[name], member) if self._fields else {})
+                | (member_default(self._fields[name], member) if self._fields else {})
                 for name, member in self.members.items()
             }
         return {"$ref": f"#/$defs/{key}"}

@@ -24,11 +24,14 @@ _EMPTY_NAMES = {"collections", *(cls.__name__ for cls in _EMPTY)}
 
 #: How many computed defaults `default_of` has returned. A reader compares it before and after.
 computed_count = 0
+#: The same for all defaults.
+total_count = 0
 
 
 def default_of(field: dataclasses.Field[Any]) -> Any:
     """Returns the value of a member that a stored record lacks."""
-    global computed_count
+    global computed_count, total_count
+    total_count += 1
     if field.default_factory is dataclasses.MISSING:
         return field.default
     computed_count += not _is_constant(field.default_factory)
@@ -50,10 +53,7 @@ def declared_default(field: dataclasses.Field[Any], codec: Codec) -> Schema:
     """Returns the keyword `default`, with which queries see a missing field or member as a method
     does. The result is empty if the field has no constant default, or a schema cannot have it.
     """
-    has_default = any(
-        it is not dataclasses.MISSING for it in (field.default, field.default_factory)
-    )
-    if not has_default or not _is_constant(field.default_factory):
+    if not _has_default(field) or not _is_constant(field.default_factory):
         return {}
     try:
         tree = codec.encode(default_of(field))
@@ -68,6 +68,19 @@ def declared_default(field: dataclasses.Field[Any], codec: Codec) -> Schema:
     text = json_text.write(tree)
     has_surrogate = rb"\ud" in text.replace(rb"\\", b"")
     return {} if len(text) > _DEFAULT_BYTES_MAX or has_surrogate else {"default": tree}
+
+
+def member_default(field: dataclasses.Field[Any], codec: Codec) -> Schema:
+    """Like `declared_default`, for a member of a record. A default that the schema cannot have gets
+    the keyword `computedDefault`, so that the host has it stored before a query needs it.
+    """
+    if not _has_default(field):
+        return {}
+    return declared_default(field, codec) or {"computedDefault": True}
+
+
+def _has_default(field: dataclasses.Field[Any]) -> bool:
+    return any(it is not dataclasses.MISSING for it in (field.default, field.default_factory))
 
 
 def _has_own_init(cls: Any) -> bool:

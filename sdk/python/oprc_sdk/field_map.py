@@ -55,6 +55,17 @@ def read_field(fields: Fields | None, field: str, codec: Codec, text: bytes) -> 
     return value, text
 
 
+def store_member_defaults(fields: Fields, field: str, codec: Codec) -> None:
+    """Stores all defaults of the members that the records in a field lack."""
+    text = fields.get(field)
+    if text is None:
+        return
+    total_before = defaults.total_count
+    value = value_of(field, codec, text)
+    if defaults.total_count != total_before:
+        fields.initialize(field, text_of(field, codec, value))
+
+
 def is_same_value(field: str, codec: Codec, text: bytes, stored: bytes) -> bool:
     """Whether `text` is what `codec` writes for the value of `stored`.
 

@@ -15,7 +15,15 @@ from .defaults import computed_attributes, declared_default
 from .errors import ValueMismatch
 from .expiry import forget_expiries, is_change_of, remove_old_expiry
 from .field_list import FieldList
-from .field_map import FieldMap, Released, is_same_value, read_field, text_of, value_of
+from .field_map import (
+    FieldMap,
+    Released,
+    is_same_value,
+    read_field,
+    store_member_defaults,
+    text_of,
+    value_of,
+)
 from .hints import type_hints
 from .host import Fields
 from .values import ANY, codec_of, plain
@@ -235,7 +243,7 @@ class StateModel:
 
     def upgrade(self, from_version: int, fields: Fields) -> None:
         """Runs the upgrade hook if it is due, checks that the class can read the result, and stores
-        the defaults of new attributes.
+        the defaults of new attributes and members.
         """
         if from_version < self.version:
             stored: FieldMap[Any] = FieldMap()
@@ -247,6 +255,8 @@ class StateModel:
                 )
             stored._flush()
             self._check_upgraded(fields)
+        for name, codec in self.values.items():
+            store_member_defaults(fields, name, codec)
         state = ObjectState(self, fields)
         state.load_all()
         state.is_written = True

@@ -100,6 +100,26 @@ class StateTest(unittest.TestCase):
         texts = self.fields.texts()
         self.assertEqual((len(json.loads(texts["code"])), texts["prize"]), (32, "null"))
 
+    def test_upgrade_stores_each_member_whose_default_the_schema_lacks(self) -> None:
+        @dataclass
+        class Meta:
+            title: str = ""
+            serial: UUID = field(default_factory=uuid4)
+            terms: str = "x" * 2_000
+
+        @dataclass
+        class Ticket:
+            meta: Meta | None = None
+
+        model = StateModel(Ticket)
+        [meta] = json.loads(model.schema())["$defs"].values()
+        computed = [name for name, one in meta["properties"].items() if one.get("computedDefault")]
+        self.assertEqual(computed, ["serial", "terms"])
+        for stored in ({}, {"serial": str(uuid4())}):
+            self.fields.set("meta", json.dumps(stored).encode())
+            model.upgrade(1, self.fields)
+            self.assertLessEqual({*computed}, json.loads(self.fields.texts()["meta"]).keys())
+
     def test_later_only_changes_are_written(self) -> None:
         self.change(owner="ann")
         self.fields.written.clear()

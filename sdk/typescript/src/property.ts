@@ -3,9 +3,17 @@ import { ValueError } from "./errors.js";
 import { removeOldExpiry } from "./expiry.js";
 import type { CountedFields } from "./field_map.js";
 import { loadedFrom, textOf } from "./field_text.js";
-import { toBytes } from "./json.js";
+import { isPlainObject, parse, toBytes } from "./json.js";
 import type { Loaded } from "./snapshots.js";
 import type { FieldCodec } from "./text_codec.js";
+
+/** Whether a record in `json` has a member that the same record in `stored` lacks. */
+const hasNewMember = (json: unknown, stored: unknown): boolean =>
+  isPlainObject(json) &&
+  isPlainObject(stored) &&
+  Object.keys(json).some(
+    (name) => !Object.hasOwn(stored, name) || hasNewMember(json[name], stored[name]),
+  );
 
 /** A property of the running object. */
 export class Property {
@@ -67,8 +75,12 @@ export class Property {
     if (usesInitial) {
       if (this.#watched) this.#checkWatched(true);
       this.#text = this.#encode();
-      // A longer text has the initial values of new members.
-      this.state = this.#text!.length > stored.length ? "incomplete" : "compared";
+      const text = this.#text!;
+      // A longer text has the initial values of new members. Spaces or escapes can hide that.
+      const isIncomplete =
+        text.length > stored.length ||
+        (text !== stored && hasNewMember(parse(text), parse(stored)));
+      this.state = isIncomplete ? "incomplete" : "compared";
     } else this.state = "parsed";
   }
 

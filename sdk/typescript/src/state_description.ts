@@ -40,9 +40,11 @@ export function describeState(
     if (!isConstant || !isDeclared) computed.push(name);
     // The sample of a computed record tells a deployment which new members have initial values.
     if (!isDeclared || !(isConstant || isPlainObject(sample))) return schema;
+    const filled = withMemberDefaults(schema, sample, isConstant, $defs);
+    if (isConstant) return { ...filled, default: sample };
     return {
-      ...withMemberDefaults(schema, sample, isConstant, $defs),
-      default: isConstant ? sample : constantParts(sample, name, constantMembers),
+      ...withComputedMembers(filled, sample, name, constantMembers),
+      default: constantParts(sample, name, constantMembers),
     };
   });
 
@@ -107,6 +109,34 @@ function withMemberDefaults(
       return member;
     }
     return { ...member, default: isConstant ? value : undefined };
+  });
+  return { ...schema, properties: members };
+}
+
+/**
+ * Marks the members that a stored record takes from the computed parts of its property's initial
+ * value. `schema` is a result of `withMemberDefaults`, so it has a copy of each such record.
+ */
+function withComputedMembers(
+  schema: Schema,
+  sample: Json,
+  path: string,
+  constantPaths: string[],
+): Schema {
+  if (!isPlainObject(sample) || constantPaths.includes(path)) return schema;
+  const { anyOf, properties, required = [] } = schema;
+  const branch = (part: Schema) => withComputedMembers(part, sample, path, constantPaths);
+  if (anyOf) return { ...schema, anyOf: anyOf.map(branch) };
+  if (!properties) return schema;
+
+  const members = mapMembers(Object.keys(properties), (name): Schema => {
+    const value = own(sample as JsonObject, name);
+    const memberPath = `${path}/${name}`;
+    if (value === undefined || constantPaths.includes(memberPath)) return properties[name];
+
+    const member = withComputedMembers(properties[name], value, memberPath, constantPaths);
+    const isComputed = required.includes(name) && member.default === undefined;
+    return isComputed ? { ...member, computedDefault: true } : member;
   });
   return { ...schema, properties: members };
 }

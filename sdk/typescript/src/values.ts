@@ -39,6 +39,8 @@ export type Schema = {
   /** Only the host checks it. */
   pattern?: string;
   default?: Json;
+  /** A stored record that lacks this member gets a value that only the class can tell. */
+  computedDefault?: true;
   anyOf?: Schema[];
   $ref?: string;
   $defs?: Definitions;

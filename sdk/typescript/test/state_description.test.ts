@@ -83,7 +83,27 @@ test("the default of a member is the value that a method reads", () => {
     [9, 1, undefined, 5],
   );
   assert.deepEqual(properties.drawn.default, { volume: null, title: "c" });
+  assert.deepEqual(
+    records.map(({ properties: { volume, title } }) => [
+      volume.computedDefault,
+      title.computedDefault,
+    ]),
+    [undefined, undefined, true, undefined].map((isComputed) => [isComputed, undefined]),
+  );
   assert.ok(records.every((record) => !("default" in record.properties.title)));
+});
+
+test("an upgrade stores a computed member, however long the stored text is", () => {
+  class Player {
+    drawn = { volume: Math.random() };
+  }
+  const drawn: Schema = { type: "object", properties: { volume: NUMBER }, required: ["volume"] };
+  for (const stored of ["{}", `{${" ".repeat(100)}}`]) {
+    const fields = memoryFields();
+    fields.setText("drawn", stored);
+    new StateModel(Player, { properties: { drawn }, computed: ["drawn"] }).upgrade(1, fields);
+    assert.equal(typeof JSON.parse(fields.texts().drawn).volume, "number");
+  }
 });
 
 test("bytes and unions of several kinds have no order", () => {

@@ -3,6 +3,7 @@
 
 mod board;
 mod build_cache;
+mod computed_members;
 mod evolution;
 mod expiry;
 mod generated_types;

@@ -13,6 +13,7 @@ both!(live_query_follows_defaults_and_declared_orders);
 embedded!(
     added_and_deleted_fields_have_their_defaults,
     computed_values_are_stored_before_a_query_needs_them,
+    computed_members_are_stored_before_a_query_needs_them,
     expired_field_has_its_default,
     long_values_are_exact_or_refused,
     default_is_a_value_in_a_unique_index,
@@ -93,6 +94,36 @@ async fn computed_values_are_stored_before_a_query_needs_them(server: Server) {
         let path = format!("{}/objects?where=serial%3Dx&field=label", class.path());
         let page = class.http.get(path).send().await.expect(200).json();
         assert_eq!(page["items"][0]["fields"], json!({ "label": "d" }));
+    }
+}
+
+async fn computed_members_are_stored_before_a_query_needs_them(server: Server) {
+    let incomplete = json!({ "serial": "", "label": "", "meta": {} });
+    for manifest in [indexes(&[]), indexes(&["meta#/id"])] {
+        let class = Class::deploy(&server, "Task", guests::kv(), "").await;
+        put(&class, "c", incomplete.clone()).await;
+        let deployed = class.redeploy(guests::initial_values(), &manifest).await;
+        deployed.ok();
+        put(&class, "b", incomplete.clone()).await;
+        assert_eq!(find(&class, &["meta#/id>a"], "", 1).await, ["b", "c"]);
+
+        // The querying method's own object lacks the member too.
+        put(&class, "a", incomplete.clone()).await;
+        let request = json!({ "order": ["-meta#/id"], "scan": true }).to_string();
+        let own = class.object("a");
+        let found = own.invoke("find-in-turn", json!([class.name, request]));
+        assert_eq!(found.await.expect(200).json(), json!(["c", "b", "a"]));
+
+        // The query only returns the field.
+        put(
+            &class,
+            "d",
+            json!({ "serial": "x", "label": "", "meta": {} }),
+        )
+        .await;
+        let path = format!("{}/objects?where=serial%3Dx&field=meta", class.path());
+        let page = class.http.get(path).send().await.expect(200).json();
+        assert_eq!(page["items"][0]["fields"], json!({ "meta": { "id": "d" } }));
     }
 }
 

@@ -19,6 +19,10 @@ pub struct FieldRule {
     /// The strings of [`Collation::Cases`] in ascending order.
     #[prost(string, repeated, tag = "4")]
     pub cases: Vec<String>,
+    /// The [paths](crate::indexes::ComputedPath) of the computed members on the way to the value.
+    /// An object that lacks such a member has no rows until an upgrade has stored the member.
+    #[prost(string, repeated, tag = "5")]
+    pub computed_members: Vec<String>,
 }
 
 /// An order of strings. `Feature::IndexRules`.
@@ -36,6 +40,11 @@ pub enum Collation {
 }
 
 impl FieldRule {
+    /// Whether the value can be unknown until an upgrade has stored it.
+    pub fn needs_code(&self) -> bool {
+        self.is_computed || !self.computed_members.is_empty()
+    }
+
     /// Whether the index has the strings of the field as numbers.
     pub fn has_numbers(&self) -> bool {
         matches!(self.collation(), Collation::Decimal | Collation::Cases)

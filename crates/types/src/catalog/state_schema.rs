@@ -57,6 +57,10 @@ impl<'a> Schema<'a> {
         }
     }
 
+    pub(crate) fn node(self) -> &'a Value {
+        self.node
+    }
+
     pub(crate) fn properties(self) -> impl Iterator<Item = (&'a str, Self)> {
         let members = self.node["properties"].as_object().into_iter().flatten();
         members.map(move |(name, node)| (name.as_str(), self.with(node)))
@@ -305,6 +309,15 @@ impl<'a> Types<'a> {
     pub(crate) fn records(&self) -> impl Iterator<Item = &'a Value> {
         let records = self.0.iter().filter(|each| each.kind == "object");
         records.map(|each| each.schema.node)
+    }
+
+    /// The schema that each JSON object among the values has, if there is just one such schema.
+    pub(crate) fn only_record(&self) -> Option<Schema<'a>> {
+        let is_object =
+            |it: &&Alternative<'a>| it.tag.is_some() || matches!(it.kind, "object" | "any");
+        let mut objects = self.0.iter().filter(is_object);
+        let only = objects.next().filter(|it| it.tag.is_none())?;
+        objects.next().is_none().then_some(only.schema)
     }
 
     /// The types of the elements of those that are lists.

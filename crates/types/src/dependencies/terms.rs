@@ -56,7 +56,7 @@ pub(super) fn field_terms<'c>(
 pub(super) fn may_default_to(rule: &FieldRule, is_wanted: impl Fn(&str) -> bool) -> bool {
     let defaults = rule.defaults.iter().filter(|json| !json.is_empty());
     let mut all = defaults.flat_map(|json| terms(Scalar::of_field(json.as_bytes(), "")));
-    rule.is_computed || all.any(|term| is_wanted(&term))
+    rule.needs_code() || all.any(|term| is_wanted(&term))
 }
 
 /// The [`term`] of a value, or those of its elements.

@@ -5,6 +5,7 @@ use std::ptr;
 
 use serde_json::Value;
 
+use super::ComputedPath;
 use super::declared_fields::DeclaredState;
 use super::definition::IndexField;
 use crate::catalog::{Class, Collation, FieldRule, Index, StateShape};
@@ -40,6 +41,7 @@ impl DeclaredState {
         let mut rule = FieldRule {
             defaults: self.defaults_of(field),
             is_computed: self.0.is_computed(field.key()),
+            computed_members: self.computed_members_of(field),
             ..FieldRule::default()
         };
         if field.is_words {
@@ -58,6 +60,17 @@ impl DeclaredState {
             _ => {}
         }
         rule
+    }
+
+    /// See [`FieldRule::computed_members`].
+    fn computed_members_of(&self, field: IndexField<'_>) -> Vec<String> {
+        let is_on_the_way = |path: &&String| {
+            let rest = field.path.strip_prefix(path.as_str());
+            path.len() > field.key().len()
+                && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        let computed = self.0.computed.iter();
+        computed.filter(is_on_the_way).cloned().collect()
     }
 
     /// See [`FieldRule::defaults`].
@@ -163,21 +176,31 @@ impl Class {
         {
             state = DeclaredState::new(canary.class.state.as_ref());
         }
-        FieldRule {
-            is_computed: self.computes(field.key()),
-            ..state.rule_of(field)
-        }
+        let mut rule = state.rule_of(field);
+        rule.is_computed = self.computes(field.key());
+        rule.computed_members.retain(|path| self.computes(path));
+        rule
     }
 
-    /// Whether an upgrade stores an initial value in this field, whichever version serves the
+    /// Whether an upgrade stores an initial value at this path, whichever version serves the
     /// object.
-    pub(super) fn computes(&self, key: &str) -> bool {
+    fn computes(&self, path: &str) -> bool {
         let canary = self.canary.as_ref();
-        DeclaredState::new(self.state.as_ref()).0.is_computed(key)
-            && canary.is_none_or(|canary| canary.class.computes(key))
+        DeclaredState::new(self.state.as_ref()).0.is_computed(path)
+            && canary.is_none_or(|canary| canary.class.computes(path))
     }
 
-    /// The keys of all fields whose initial values only the class's code can tell.
+    /// The paths that an upgrade [computes](Self::computes) in the fields with these keys.
+    pub(super) fn computed_paths_in(&self, keys: &[String]) -> Vec<String> {
+        let state = DeclaredState::new(self.state.as_ref());
+        let is_wanted = |path: &&String| {
+            keys.iter().any(|key| key == ComputedPath::parse(path).key) && self.computes(path)
+        };
+        state.0.computed.iter().filter(is_wanted).cloned().collect()
+    }
+
+    /// The [paths](ComputedPath) of all fields and members whose initial values only the class's
+    /// code can tell.
     pub fn computed_fields(&self) -> Vec<String> {
         DeclaredState::new(self.state.as_ref()).0.computed.clone()
     }

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use super::ComputedPath;
 use crate::catalog::{FieldRule, Index};
 use crate::error::{Code, Problem};
 use crate::id::{FieldKey, IndexName};
@@ -68,6 +69,14 @@ impl<'a> IndexField<'a> {
     /// See [`FieldRule::is_computed`].
     pub fn is_computed(self) -> bool {
         self.rule.is_some_and(|rule| rule.is_computed)
+    }
+
+    /// What an object must have stored before the value of this field is known.
+    pub fn computed_paths(self) -> impl Iterator<Item = ComputedPath<'a>> {
+        let members = self.rule.into_iter().flat_map(|it| &it.computed_members);
+        let whole = self.is_computed().then(|| self.key());
+        let paths = whole.into_iter().chain(members.map(String::as_str));
+        paths.map(ComputedPath::parse)
     }
 
     /// Whether a missing field counts as a value other than null.
@@ -146,9 +155,9 @@ impl Index {
         !self.rules.is_empty()
     }
 
-    /// Whether one of its fields has a [computed](FieldRule::is_computed) initial value.
+    /// Whether one of its fields has a [computed](FieldRule::needs_code) initial value.
     pub fn has_computed_field(&self) -> bool {
-        self.rules.iter().any(|rule| rule.is_computed)
+        self.rules.iter().any(FieldRule::needs_code)
     }
 
     /// Checks that all hosts can store and build the index.

@@ -2,6 +2,7 @@
 //! fits a query.
 
 mod aggregation;
+mod computed_values;
 mod conditions_json;
 mod declared_fields;
 mod declared_rules;
@@ -25,6 +26,7 @@ pub mod words;
 mod write_limits;
 
 pub use aggregation::Aggregation;
+pub use computed_values::ComputedPath;
 pub use declared_rules::fit_indexes_to_state;
 pub use definition::IndexField;
 pub(crate) use definition::{IndexTable, check_index_tables};

@@ -117,7 +117,11 @@ impl ObjectQuery {
                 rule: class.scan_rule(IndexField::ascending(path)),
             })
         });
-        let is_computed = |key: &&String| active.has(Feature::IndexRules) && class.computes(key);
+        let computed_fields = if active.has(Feature::IndexRules) {
+            class.computed_paths_in(&self.fields)
+        } else {
+            Vec::new()
+        };
         let mut plan = QueryObjects {
             class: class.name.clone(),
             index: choice.index,
@@ -125,7 +129,7 @@ impl ObjectQuery {
             is_reversed: choice.is_reversed,
             is_scan: choice.is_scan,
             is_merged: choice.is_merged,
-            computed_fields: self.fields.iter().filter(is_computed).cloned().collect(),
+            computed_fields,
             fields: self.fields,
             compared: compared.collect::<Result<_, Problem>>()?,
             listed: self.ids.as_deref().map(listed_objects).map(Box::new),

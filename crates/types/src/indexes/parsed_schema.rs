@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::computed_values::computed_members;
 use crate::catalog::{Class, StateShape};
 use crate::limits::MIB;
 use crate::wire::{Field, QueryMatch};
@@ -25,7 +26,7 @@ pub(super) struct ParsedSchema {
     pub(super) document: Value,
     /// The text of the document.
     pub(super) text: String,
-    /// The keys of the fields whose initial values only the class's code can tell.
+    /// The [paths](super::ComputedPath) whose initial values only the class's code can tell.
     pub(super) computed: Vec<String>,
     /// The JSON text of each field's `default`. The document would round large numbers.
     defaults: BTreeMap<String, Bytes>,
@@ -50,10 +51,11 @@ impl ParsedSchema {
             let keys = document[keyword].as_array().into_iter().flatten();
             keys.filter_map(Value::as_str).map(str::to_owned).collect()
         };
-        let computed = keys("computedFields");
+        let mut computed = keys("computedFields");
         for key in computed.iter().chain(&keys("computed")) {
             defaults.remove(key);
         }
+        computed.extend(computed_members(&document));
         let parsed = Arc::new(Self {
             document,
             text: text.to_owned(),
@@ -73,8 +75,8 @@ impl ParsedSchema {
         self.defaults.contains_key(key)
     }
 
-    pub(super) fn is_computed(&self, key: &str) -> bool {
-        self.computed.iter().any(|computed| computed == key)
+    pub(super) fn is_computed(&self, path: &str) -> bool {
+        self.computed.iter().any(|computed| computed == path)
     }
 }
 

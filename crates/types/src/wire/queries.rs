@@ -61,8 +61,8 @@ pub struct QueryObjects {
     /// The query lists all keys of a unique index. `Feature::UniqueIndexes`.
     #[prost(bool, tag = "22")]
     pub lists_keys: bool,
-    /// The keys in `fields` whose initial value is computed. An object that lacks such a field is
-    /// upgraded before it is returned. `Feature::IndexRules`.
+    /// The [computed paths](crate::indexes::ComputedPath) in `fields`. An object that lacks such a
+    /// value is upgraded before it is returned. `Feature::IndexRules`.
     #[prost(string, repeated, tag = "23")]
     pub computed_fields: Vec<String>,
     /// The query reads these objects, and no index. [`Self::index`] has only the fields of the

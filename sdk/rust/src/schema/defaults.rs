@@ -56,7 +56,8 @@ fn declarable(text: &str) -> Option<Json> {
 }
 
 /// Returns the named types that `generate` returns, with only exact defaults of members. `schemars`
-/// declares the value that it has got from one call, also if that value is random.
+/// declares the value that it has got from one call, also if that value is random. Such a member
+/// gets the keyword `computedDefault` instead.
 pub(super) fn with_exact_members(generate: impl Fn() -> Definitions) -> Definitions {
     let mut definitions = generate();
     let first = member_defaults(&mut definitions);
@@ -71,13 +72,18 @@ pub(super) fn with_exact_members(generate: impl Fn() -> Definitions) -> Definiti
     let (original, mut is_stable) = (definitions.clone(), is_stable.into_iter());
     for_each_member(&mut definitions, &mut |owner, key, member| {
         let notes = notes::of(owner);
-        let exact = match member.as_object_mut().and_then(|it| it.remove("default")) {
+        let sample = member.as_object_mut().and_then(|it| it.remove("default"));
+        let has_sample = sample.is_some();
+        let exact = match sample {
             Some(sample) => (is_stable.next() == Some(true) && is_constant(&notes, key, &sample))
                 .then(|| as_stored(sample, member)),
             None => omitted(&notes, key, &Leaves::of(member, &original)),
         };
-        if let (Some(default), Json::Object(member)) = (exact, member) {
+        let Json::Object(member) = member else { return };
+        if let Some(default) = exact {
             member.insert("default".to_owned(), default);
+        } else if has_sample {
+            member.insert("computedDefault".to_owned(), true.into());
         }
     });
     definitions

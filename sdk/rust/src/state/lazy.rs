@@ -150,6 +150,10 @@ impl<T: Value + Sync> Stored for Lazy<T> {
         round_trip::storable::<T>(self)
     }
 
+    fn store_member_defaults(&self, key: &str) {
+        storage::store_member_defaults::<T>(key);
+    }
+
     fn check(&self) {
         let _: &T = self;
     }

@@ -110,13 +110,16 @@ pub(crate) fn change<S: State, R>(body: impl FnOnce(&mut S) -> R) -> R {
 }
 
 /// Runs the `hook` if the object is older than the state `version`. Then checks that the class can
-/// read the result, and stores the initial values of new fields.
+/// read the result, and stores the initial values of new fields and members.
 pub fn upgrade<S: State>(from: u32, version: u32, hook: fn(u32, &mut StoredState)) {
     if from < version {
         hook(from, &mut StoredState::new());
         // The hook has stored its values, so its expiries do not concern the write below.
         turn::forget_expiries();
         upgrade::check_declared(&S::initial().fields());
+    }
+    for (key, field) in S::initial().shared_fields() {
+        field.store_member_defaults(key);
     }
     change(|state: &mut S| {
         for (_, field) in state.fields() {

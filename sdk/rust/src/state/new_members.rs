@@ -25,6 +25,21 @@ pub(crate) fn is_computed<T: Value>(stored: &[u8], value: &T) -> bool {
     has_computed(stored, value, DATE_DIGITS)
 }
 
+/// Whether a record in the JSON `read` has a member that the same record in `stored` lacks. It does
+/// not look into lists.
+pub(super) fn has_new_member(stored: &[u8], read: &[u8]) -> bool {
+    fn lacks(stored: &Json, read: &Json) -> bool {
+        let (Json::Object(stored), Json::Object(read)) = (stored, read) else {
+            return false;
+        };
+        (read.iter()).any(|(key, member)| stored.get(key).is_none_or(|old| lacks(old, member)))
+    }
+
+    stored != read
+        && json::parse(stored)
+            .is_ok_and(|stored| json::parse(read).is_ok_and(|read| lacks(&stored, &read)))
+}
+
 fn has_computed<T: Value>(stored: &[u8], value: &T, time_digits: usize) -> bool {
     let defaults = defaults_in(stored, value);
     let is_time = |default: &String| {

@@ -44,6 +44,17 @@ pub(super) fn from_state<T: Value>(key: &str, json: &[u8], keeps_defaults: bool)
     value
 }
 
+/// Stores the members that a field lacks, so that queries see the values that methods see.
+pub(super) fn store_member_defaults<T: Value>(key: &str) {
+    let Some(json) = fields::get(key) else { return };
+    let value: T = from_json(key, &json);
+    if let Some(completed) = round_trip::storable(&value)
+        && new_members::has_new_member(&json, completed.as_bytes())
+    {
+        fields::initialize(key, completed.as_bytes());
+    }
+}
+
 /// Reads the value of a field. One of another type ends the call.
 pub(crate) fn from_json<T: DeserializeOwned>(key: &str, json: &[u8]) -> T {
     json::parse(json).unwrap_or_else(|error| {

@@ -57,6 +57,9 @@ pub trait Stored {
         None
     }
 
+    /// Stores the defaults of the members that the field `key` lacks, if it is one field.
+    fn store_member_defaults(&self, _key: &str) {}
+
     /// Ends the call if it cannot read what an upgrade has left.
     fn check(&self) {}
 
@@ -117,6 +120,10 @@ impl<T: Value + Sync> Stored for T {
 
     fn storable(&self) -> Option<String> {
         round_trip::storable(self)
+    }
+
+    fn store_member_defaults(&self, key: &str) {
+        storage::store_member_defaults::<T>(key);
     }
 
     fn schema(&self, generator: &mut SchemaGenerator) -> Schema {

@@ -2,7 +2,7 @@
 
 use exports::oprc::odgm::stored_state::{self, Shape};
 use oprc::odgm::{context, fields, objects};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:initial-values/initial-values", generate_all });
 
@@ -17,7 +17,9 @@ const SCHEMA: &str = r#"{
         "price": {"type": "string", "order": "decimal", "default": "10.00"},
         "tags": {"type": "array", "items": {"type": "string"}, "default": ["new"]},
         "serial": {"type": "string"},
-        "label": {"type": "string"}
+        "label": {"type": "string"},
+        "meta": {"type": "object", "default": {"id": ""},
+                 "properties": {"id": {"type": "string", "computedDefault": true}}}
     }
 }"#;
 
@@ -55,6 +57,9 @@ impl stored_state::Guest for InitialValues {
             if fields::get(key).is_none() {
                 fields::initialize(key, Value::from(id.as_str()).to_string().as_bytes());
             }
+        }
+        if fields::get("meta").is_some_and(|meta| meta == b"{}") {
+            fields::set_text("meta", &json!({ "id": id }).to_string());
         }
     }
 }

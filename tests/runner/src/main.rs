@@ -136,7 +136,7 @@ impl Runner<'_> {
         fuzzer.arg("1");
 
         for (name, suite, command) in [
-            ("doc tests", Suite::Quick, cargo),
+            ("doc tests", Suite::Merge, cargo),
             ("fuzzing", FUZZING_SUITE, fuzzer),
         ] {
             if self.options.runs(suite) && self.options.accepts(name) {

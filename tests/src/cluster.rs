@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::binary::oprc;
 use crate::cluster_plan::{DEFAULT_LEASE, Plan};
 use crate::failure_output::{ShowOnPanic, tail};
-use crate::files::link_compiled_code;
+use crate::files::{choose_compiled_code, link_compiled_code};
 use crate::links::{Links, Party};
 use crate::test_dirs::Place;
 use crate::zenoh_client::SecretFile;
@@ -167,6 +167,7 @@ impl Cluster {
         let Inner { plan, links, .. } = &*self.0;
         if plan.shares_compiled_code {
             link_compiled_code(&self.data_dir(number));
+            choose_compiled_code(&self.data_dir(number), &self.program());
         }
         let data = self
             .data_dir(number)

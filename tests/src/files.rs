@@ -27,10 +27,30 @@ pub(crate) fn link_compiled_code(data_dir: &Path) {
         return;
     }
     let cache = tool_dir("compiled").expect("the user has a home directory");
+    link_code_dir(data_dir, &cache);
+}
+
+/// Moves the link of [`link_compiled_code`] to the cache of the `program` that is about to start.
+/// An old release has a cache of its own, because each program deletes the code of other engines.
+pub(crate) fn choose_compiled_code(data_dir: &Path, program: &Path) {
+    let tool = |name| tool_dir(name).expect("the user has a home directory");
+    let cache = if program.starts_with(tool("releases")) {
+        program.with_file_name("compiled")
+    } else {
+        tool("compiled")
+    };
+    let link = data_dir.join(CODE_DIR);
+    if link.read_link().is_ok_and(|target| target != cache) {
+        fs::remove_file(link).expect("the data directory is writable");
+        link_code_dir(data_dir, &cache);
+    }
+}
+
+fn link_code_dir(data_dir: &Path, cache: &Path) {
     let create = |dir: &Path| DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    create(&cache)
+    create(cache)
         .and_then(|()| create(data_dir))
-        .and_then(|()| symlink(&cache, data_dir.join(CODE_DIR)))
+        .and_then(|()| symlink(cache, data_dir.join(CODE_DIR)))
         .expect("the directories are writable");
 }
 

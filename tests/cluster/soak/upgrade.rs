@@ -3,7 +3,7 @@
 //! `scripts/upgrade-test` provides the release.
 
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use oprc_tests::metrics::Metrics;
@@ -37,6 +37,10 @@ const PROCESSES: [Party; HOSTS + GATEWAYS] = [
 
 /// Together they are larger than the log between two checkpoints.
 const FILLER_OBJECTS: usize = 500;
+
+/// A host is ready when its program has compiled all classes. The compiler has a low priority, so
+/// the other processes of the test leave it little time.
+const FIRST_START_PATIENCE: Duration = Duration::from_mins(15);
 
 #[test]
 #[ignore = "manual: `make upgrade-test` runs it"]
@@ -192,7 +196,7 @@ impl Upgrade {
         assert!(cluster.terminate(Party::Host(host)).await.success());
         cluster.start_host(host).await;
         let health = cluster.health(host);
-        within(PATIENCE, "the host is ready", || async {
+        within(FIRST_START_PATIENCE, "the host is ready", || async {
             let reply = health.get("/readyz").try_send().await.ok()?;
             (reply.status == 200).then_some(())
         })

@@ -126,7 +126,8 @@ impl Session {
                 Some(self.state().await.1).filter(|rings| !rings.is_empty())
             })
             .await;
-            let is_due = rings[0] >= *self.end_ms.start();
+            // The clock of a guest does not have the offset.
+            let is_due = rings[0] + ahead_ms >= *self.end_ms.start();
             assert!(is_due && rings.len() == 1, "{path}: {rings:?}");
         }
     }

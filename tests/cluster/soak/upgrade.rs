@@ -13,6 +13,7 @@ use oprc_tests::{
 use oprc_types::version::ClusterVersion;
 use rand::rngs::StdRng;
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::clients::PATIENCE;
 use super::incidents::{GATEWAYS, HOSTS, Operator};
@@ -37,6 +38,10 @@ const PROCESSES: [Party; HOSTS + GATEWAYS] = [
 
 /// Together they are larger than the log between two checkpoints.
 const FILLER_OBJECTS: usize = 500;
+
+/// The time between the removal of a gateway from the balancer and its stop, as in the Helm chart.
+/// A request that is still on its way would meet a connection that the gateway closes as idle.
+const DRAIN_DELAY: Duration = Duration::from_secs(2);
 
 /// A host is ready when its program has compiled all classes. The compiler has a low priority, so
 /// the other processes of the test leave it little time.
@@ -217,6 +222,7 @@ impl Upgrade {
         let gateway = cluster.gateway(number).address();
         let other = cluster.gateway((number + 1) % GATEWAYS).address();
         self.balancer.divert(gateway, Some(other));
+        sleep(DRAIN_DELAY).await;
         self.let_deployments_end().await;
         assert!(cluster.terminate(Party::Gateway(number)).await.success());
         cluster.start_gateway(number).await;

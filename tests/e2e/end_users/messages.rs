@@ -1,7 +1,6 @@
 //! When a step, a message or a task of a user's call reaches a public method of another object, the
 //! `authorize` of that object decides.
 
-use oprc_tests::scripted::unique_index;
 use oprc_tests::{Class, Kind, Object, both, embedded, eventually, guests};
 use serde_json::{Value, json};
 
@@ -78,7 +77,8 @@ async fn callee_of_a_step_refuses_a_stranger(kind: Kind) {
 async fn step_fails_at_once_if_its_callee_violates_a_unique_index(kind: Kind) {
     let (app, rooms, own) = start(kind).await;
     let _logs_on_panic = app.server.show_logs_on_panic();
-    let one_room = MANIFEST.to_owned() + &unique_index(&["member:eve"]);
+    let index = "[[class.index]]\nname = 'eve'\nfields = ['member:eve']\nunique = true";
+    let one_room = format!("{MANIFEST}{index}");
     rooms.redeploy(guests::private_room(), &one_room).await.ok();
 
     let second = own.method("consult").json(&json!(["second", "create"]));

@@ -99,7 +99,8 @@ async fn computed_values_are_stored_before_a_query_needs_them(server: Server) {
 
 async fn computed_members_are_stored_before_a_query_needs_them(server: Server) {
     let incomplete = json!({ "serial": "", "label": "", "meta": {} });
-    for manifest in [indexes(&[]), indexes(&["meta#/id"])] {
+    for index in [String::new(), index("by-id", &["meta#/id"])] {
+        let manifest = format!("{READONLY}{index}");
         let class = Class::deploy(&server, "Task", guests::kv(), "").await;
         put(&class, "c", incomplete.clone()).await;
         let deployed = class.redeploy(guests::initial_values(), &manifest).await;

@@ -1,8 +1,8 @@
 //! The fields and members whose initial values only the code of a class can tell, such as a random
 //! id. An object that lacks such a value needs an upgrade before a query can use the value.
 //!
-//! A *computed path* is the key of a field, as `serial`, or a key with the JSON pointer of a member,
-//! as `meta#/id`.
+//! A *computed path* is the key of a field, as `serial`, or a key with the JSON pointer of a
+//! member, as `meta#/id`.
 
 use std::ptr;
 

@@ -85,7 +85,7 @@ async fn step_fails_at_once_if_its_callee_violates_a_unique_index(kind: Kind) {
     let workflow = accepted(&later(second).send().await);
     let outcome = decided(&own.class, &workflow).await;
     assert_eq!(outcome["problem"]["code"], "unique-violation", "{outcome}");
-    assert_eq!(rooms.work("").await, [] as [Value; 0]);
+    rooms.object("second").get().await.expect(404);
 }
 
 async fn receiver_refuses_the_messages_and_tasks_of_a_stranger(kind: Kind) {

@@ -18,7 +18,7 @@ use super::callees::{check_callees, import_warnings};
 use super::confinement::keep_confinement;
 use super::consent::Consent;
 use super::context::DeployContext;
-use super::shared_components::check_sharing;
+use super::shared_components::sharing_warning;
 use super::state_loss::{canary_refusal, record_consent};
 use super::trigger_targets::rejected_triggers;
 use crate::components::class_registry::{component_missing, egress_policy};
@@ -64,10 +64,7 @@ pub(super) async fn check_deployment(
                 Err(problem) => refusals.push(problem),
             }
         }
-        match check_sharing(&view, deploy, &confined, &component) {
-            Ok(warning) => own_warnings.extend(warning),
-            Err(problem) => refusals.push(problem),
-        }
+        own_warnings.extend(sharing_warning(&view, deploy, &confined, &component));
         warnings.push(own_warnings);
         let checked = check_revision(host, &component, deploy, confined).await;
         match checked.map_err(|problem| explain_kept_settings(host, part, problem)) {

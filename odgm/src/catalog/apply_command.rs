@@ -7,6 +7,7 @@ use oprc_types::error::{Code, Problem};
 use super::caller_reach::check_reach;
 use super::change_set::{CommandResult, unchanged};
 use super::class_quota::make_space;
+use super::private_methods::check_private_methods;
 use super::stale_deployments::{check_key, keep_order};
 use super::state::CatalogState;
 use super::{
@@ -15,9 +16,20 @@ use super::{
 };
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 
-/// Applies the `command` of a change like [`apply_command`], with the checks that depend on its
-/// caller.
+/// Applies the `command` of a change, and checks its whole result.
 pub(super) fn apply_change(
+    state: &CatalogState,
+    change: &CatalogChange,
+    command: &CatalogCommand,
+    index: u64,
+) -> CommandResult {
+    let accepted = apply_part(state, change, command, index)?;
+    check_private_methods(state, &accepted.reply.deployed)?;
+    Ok(accepted)
+}
+
+/// Applies a command like [`apply_command`], with the checks that depend on its caller.
+fn apply_part(
     state: &CatalogState,
     change: &CatalogChange,
     command: &CatalogCommand,
@@ -86,7 +98,7 @@ fn apply_together(state: &CatalogState, parts: &[CatalogChange], index: u64) -> 
 
         let unknown = || Problem::new(Code::Invalid, "this is no known catalog command");
         let command = part.command.as_ref().ok_or_else(unknown)?;
-        match apply_change(&state, part, command, index) {
+        match apply_part(&state, part, command, index) {
             Ok(accepted) => {
                 all.writes.extend(accepted.writes);
                 all.reply.deployed.extend(accepted.reply.deployed);

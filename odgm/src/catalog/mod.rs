@@ -38,6 +38,7 @@ mod nodes;
 mod partitions;
 #[cfg(test)]
 mod partitions_tests;
+mod private_methods;
 #[cfg(test)]
 mod project_tests;
 mod record_keys;

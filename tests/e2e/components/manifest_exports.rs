@@ -276,10 +276,31 @@ async fn separate_deployments_do_not_expose_a_private_method(kind: Kind) {
     let exposed = meter.redeploy(guests::departments(), METER).await;
     let refusal = exposed.problem(Code::Invalid);
     assert_has(&refusal["detail"], &private_in_meter);
+
+    let refusal = meter.roll_back(None).await.problem(Code::Invalid);
+    assert_has(&refusal["detail"], &private_in_meter);
+}
+
+async fn concurrent_deployments_do_not_expose_a_private_method(kind: Kind) {
+    let server = Server::start(kind).await;
+    let plain = Class::deploy(&server, "Plain", guests::departments(), LEDGER).await;
+    let meter = Class::deploy(&server, "Meter", guests::departments(), LEDGER).await;
+    let (exposing, hiding) = tokio::join!(
+        plain.redeploy(guests::departments(), ""),
+        meter.redeploy(guests::departments(), METER),
+    );
+    let (accepted, refused) = if exposing.status < 300 {
+        (exposing, hiding)
+    } else {
+        (hiding, exposing)
+    };
+    accepted.ok();
+    refused.problem(Code::Invalid);
 }
 
 embedded!(
     separate_deployments_do_not_expose_a_private_method,
+    concurrent_deployments_do_not_expose_a_private_method,
     keys_outlast_an_upload_without_a_manifest_and_a_restart,
     class_with_an_interface_gets_the_handler_and_the_rule_only_on_request,
     project_is_warned_of_exports_that_it_has_not_assigned,

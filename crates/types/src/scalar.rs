@@ -126,6 +126,11 @@ pub(crate) fn first_missing_member(document: &str, pointer: &str) -> Option<usiz
     None
 }
 
+/// Escapes the name of a member for a JSON pointer.
+pub fn pointer_step(name: &str) -> String {
+    name.replace('~', "~0").replace('/', "~1")
+}
+
 /// The `$value` of a JSON object that also has a `$type`.
 fn tagged_value(json: &str) -> Option<&str> {
     if !json.starts_with('{') {

@@ -11,6 +11,7 @@ use indexmap::IndexMap;
 use oprc_pool::Reservation;
 use oprc_types::id::Digest;
 use oprc_types::limits::KIB;
+use oprc_types::scalar::pointer_step;
 use oprc_types::wire::Invoked;
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
@@ -162,7 +163,7 @@ impl PatchWriter {
             return None;
         }
 
-        let at = |name: &str| format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"));
+        let at = |name: &str| format!("{path}/{}", pointer_step(name));
         for name in old.keys().filter(|name| !new.contains_key(*name)) {
             self.write("remove", &at(name), None);
         }

@@ -251,10 +251,14 @@ impl TurnSnapshot {
         if self.is_outdated(class)? {
             return Ok(true);
         }
-        for path in computed.iter().filter(|_| self.head.is_some()) {
-            let path = ComputedPath::parse(path);
-            let content = self.live_field(&FieldKey::parse(path.key)?)?;
-            if path.is_missing_in(content.as_deref()) {
+        if self.head.is_none() {
+            return Ok(false);
+        }
+        let key_of: fn(&str) -> &str = |path| ComputedPath::parse(path).key;
+        for of_field in computed.chunk_by(|a, b| key_of(a) == key_of(b)) {
+            let content = self.live_field(&FieldKey::parse(key_of(&of_field[0]))?)?;
+            let mut paths = of_field.iter().map(|path| ComputedPath::parse(path));
+            if paths.any(|path| path.is_missing_in(content.as_deref())) {
                 return Ok(true);
             }
         }

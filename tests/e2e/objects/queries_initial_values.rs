@@ -14,6 +14,7 @@ embedded!(
     added_and_deleted_fields_have_their_defaults,
     computed_values_are_stored_before_a_query_needs_them,
     computed_members_are_stored_before_a_query_needs_them,
+    computed_members_of_many_objects_are_found_beside_writers,
     expired_field_has_its_default,
     long_values_are_exact_or_refused,
     default_is_a_value_in_a_unique_index,
@@ -126,6 +127,26 @@ async fn computed_members_are_stored_before_a_query_needs_them(server: Server) {
         let page = class.http.get(path).send().await.expect(200).json();
         assert_eq!(page["items"][0]["fields"], json!({ "meta": { "id": "d" } }));
     }
+}
+
+async fn computed_members_of_many_objects_are_found_beside_writers(server: Server) {
+    let manifest = READONLY.to_owned() + &index("by-id", &["meta#/id"]);
+    let class = Class::deploy(&server, "Task", guests::initial_values(), &manifest).await;
+    let ids: Vec<_> = (0..300).map(|number| format!("t{number:03}")).collect();
+    let incomplete = json!({ "serial": "", "label": "", "meta": {} });
+    for id in &ids {
+        put(&class, id, incomplete.clone()).await;
+    }
+
+    let remove_members_again = async {
+        for id in ids.iter().rev() {
+            put(&class, id, incomplete.clone()).await;
+        }
+    };
+    let query = find(&class, &["meta#/id>t"], "", 50);
+    let (found, ()) = tokio::join!(query, remove_members_again);
+    assert_eq!(found, ids);
+    assert_eq!(find(&class, &["meta#/id>t"], "", 1_000).await, ids);
 }
 
 async fn expired_field_has_its_default(server: Server) {

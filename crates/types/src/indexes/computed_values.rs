@@ -9,12 +9,16 @@ use std::ptr;
 use serde_json::Value;
 
 use crate::catalog::{StateSchema, StoredTypes};
-use crate::limits::INDEX_MEMBERS_MAX;
-use crate::scalar::first_missing_member;
+use crate::error::{Code, Problem};
+use crate::limits::{INDEX_MEMBERS_MAX, MIB};
+use crate::scalar::{first_missing_member, pointer_step};
 
-/// The members that the search of one schema visits. A few named types that contain each other can
-/// have exponentially many paths.
-const VISITED_MEMBERS_MAX: usize = 10_000;
+/// The keyword of a state schema that marks a computed member.
+pub(super) const COMPUTED_KEYWORD: &str = "computedDefault";
+
+/// Total length of the paths that the search of one schema visits. A few named types that contain
+/// each other can have exponentially many paths.
+const VISITED_BYTES_MAX: usize = MIB;
 
 /// A computed path, split into the key of its field and its JSON pointer.
 #[derive(Debug, Clone, Copy)]
@@ -53,25 +57,37 @@ impl<'a> ComputedPath<'a> {
     }
 }
 
-/// Returns the paths of the members that have the keyword `computedDefault` in a state schema.
+/// Returns the paths of the computed members in a state schema; `None` if the search exceeds
+/// [`VISITED_BYTES_MAX`].
 ///
 /// The search leaves out the entries of collections, which an upgrade does not rewrite. It enters
 /// a union only if the union has one kind of JSON object, and a recursive type only once.
-pub(super) fn computed_members(document: &Value) -> Vec<String> {
+pub(super) fn computed_members(document: &Value) -> Option<Vec<String>> {
     let mut search = MemberSearch::default();
     for (key, schema) in StateSchema::root(document).properties() {
         if !key.contains(['/', '#']) {
             search.enter(&format!("{key}#"), schema);
         }
     }
-    search.found
+    (search.visited_bytes <= VISITED_BYTES_MAX).then_some(search.found)
+}
+
+/// The refusal of a schema for which [`computed_members`] gives up.
+pub(super) fn too_many_members() -> Problem {
+    let detail = format!(
+        "the state has members with computed initial values, and the paths to the members of its \
+         nested records have more than {} MiB together",
+        VISITED_BYTES_MAX / MIB
+    );
+    Problem::not_run(Code::InvalidComponent, detail)
+        .hint("nest fewer record types in each other, or remove the computed initial values")
 }
 
 #[derive(Default)]
 struct MemberSearch<'a> {
     /// The records that contain the current member.
     ancestors: Vec<&'a Value>,
-    visited: usize,
+    visited_bytes: usize,
     found: Vec<String>,
 }
 
@@ -87,12 +103,12 @@ impl<'a> MemberSearch<'a> {
 
         self.ancestors.push(record.node());
         for (name, member) in record.properties() {
-            self.visited += 1;
-            if self.visited > VISITED_MEMBERS_MAX {
+            if self.visited_bytes > VISITED_BYTES_MAX {
                 break;
             }
-            let path = format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"));
-            if member.node()["computedDefault"] == true {
+            let path = format!("{path}/{}", pointer_step(name));
+            self.visited_bytes += path.len();
+            if member.node()[COMPUTED_KEYWORD] == true {
                 self.found.push(path.clone());
             }
             self.enter(&path, member);
@@ -106,6 +122,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::catalog::StateShape;
+    use crate::indexes::fit_indexes_to_state;
+    use crate::version::ClusterVersion;
 
     #[test]
     fn members_are_found_where_an_upgrade_can_store_them() {
@@ -126,23 +145,33 @@ mod tests {
             } } },
         });
         assert_eq!(
-            computed_members(&document),
+            computed_members(&document).unwrap(),
             ["optional#/id", "outer#/a~1b/id"]
         );
     }
 
     #[test]
-    fn search_of_exponentially_many_paths_is_bounded() {
-        let level = |depth: usize| {
-            let next = json!({ "$ref": format!("#/$defs/{}", depth + 1), "computedDefault": true });
-            let record = json!({ "type": "object", "properties": { "a": next, "b": next } });
-            (depth.to_string(), record)
-        };
-        let document = json!({
-            "properties": { "tree": { "$ref": "#/$defs/0" } },
-            "$defs": (0..60).map(level).collect::<Value>(),
-        });
-        assert_eq!(computed_members(&document).len(), VISITED_MEMBERS_MAX);
+    fn too_many_paths_are_refused_only_with_a_computed_member() {
+        for (keyword, expected) in [
+            (COMPUTED_KEYWORD, Err(Code::InvalidComponent)),
+            ("deprecated", Ok(())),
+        ] {
+            let level = |depth: usize| {
+                let next = json!({ "$ref": format!("#/$defs/{}", depth + 1), keyword: true });
+                let record = json!({ "type": "object", "properties": { "a": next, "b": next } });
+                (depth.to_string(), record)
+            };
+            let document = json!({
+                "properties": { "tree": { "$ref": "#/$defs/0" } },
+                "$defs": (0..60).map(level).collect::<Value>(),
+            });
+            let state = StateShape {
+                schema: document.to_string(),
+                ..StateShape::default()
+            };
+            let fitted = fit_indexes_to_state(&mut [], Some(&state), ClusterVersion::NEWEST);
+            assert_eq!(fitted.map_err(|problem| problem.kind()), expected);
+        }
     }
 
     #[test]

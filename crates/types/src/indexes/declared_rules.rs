@@ -6,24 +6,29 @@ use std::ptr;
 use serde_json::Value;
 
 use super::ComputedPath;
+use super::computed_values::too_many_members;
 use super::declared_fields::DeclaredState;
 use super::definition::IndexField;
 use crate::catalog::{Class, Collation, FieldRule, Index, StateShape};
 use crate::error::{Code, Problem};
-use crate::scalar::{first_missing_member, json_at};
+use crate::scalar::{first_missing_member, json_at, pointer_step};
 use crate::version::{ClusterVersion, Feature};
 
 /// Checks that the state of a class has all fields of its indexes, and makes the indexes compare
 /// the declared times as instants. Gives the indexes their rules, if the `active` version has them.
 ///
 /// # Errors
-/// `invalid` with the index and the field.
+/// `invalid` with the index and the field; `invalid-component` if the state has more computed
+/// members than the host can track.
 pub fn fit_indexes_to_state(
     indexes: &mut [Index],
     state: Option<&StateShape>,
     active: ClusterVersion,
 ) -> Result<(), Problem> {
     let state = DeclaredState::new(state);
+    if state.0.has_untracked_members {
+        return Err(too_many_members());
+    }
     for index in indexes {
         state.check_index(index)?;
         state.add_times(index);
@@ -151,8 +156,7 @@ fn pointer_to(document: &Value, part: &Value) -> Option<String> {
         }),
         Value::Object(members) => members.iter().find_map(|(name, member)| {
             let rest = pointer_to(member, part)?;
-            let step = name.replace('~', "~0").replace('/', "~1");
-            Some(format!("/{step}{rest}"))
+            Some(format!("/{}{rest}", pointer_step(name)))
         }),
         _ => None,
     }
@@ -193,16 +197,21 @@ impl Class {
     /// The paths that an upgrade [computes](Self::computes) in the fields with these keys.
     pub(super) fn computed_paths_in(&self, keys: &[String]) -> Vec<String> {
         let state = DeclaredState::new(self.state.as_ref());
+        let canary = self.canary.as_ref();
+        let canary = canary.map(|canary| DeclaredState::new(canary.class.state.as_ref()));
         let is_wanted = |path: &&String| {
-            keys.iter().any(|key| key == ComputedPath::parse(path).key) && self.computes(path)
+            let key = ComputedPath::parse(path).key;
+            keys.iter().any(|wanted| wanted == key)
+                && canary.as_ref().is_none_or(|it| it.0.is_computed(path))
         };
         state.0.computed.iter().filter(is_wanted).cloned().collect()
     }
 
     /// The [paths](ComputedPath) of all fields and members whose initial values only the class's
-    /// code can tell.
+    /// code can tell. The members of one field are adjacent.
     pub fn computed_fields(&self) -> Vec<String> {
-        DeclaredState::new(self.state.as_ref()).0.computed.clone()
+        let state = DeclaredState::new(self.state.as_ref());
+        state.0.computed.iter().cloned().collect()
     }
 
     /// Checks that a canary with this `state` can share the indexes of the class.

@@ -1,20 +1,20 @@
 //! The state schema of a class in the form that queries use, with the initial values of its fields.
 //! A process parses each schema once, because parsing costs more than a small query.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::computed_values::computed_members;
+use super::computed_values::{COMPUTED_KEYWORD, computed_members};
 use crate::catalog::{Class, StateShape};
 use crate::limits::MIB;
 use crate::wire::{Field, QueryMatch};
 
-/// Total size of the texts of the cached schemas. A full cache is emptied, and the schemas that are
-/// still in use are parsed again.
+/// Total size of the texts and computed paths of the cached schemas. A full cache is emptied, and
+/// the schemas that are still in use are parsed again.
 const CACHED_BYTES_MAX: usize = 2 * MIB;
 
 /// The parsed schemas by their text, so that a deployment needs no invalidation.
@@ -27,7 +27,11 @@ pub(super) struct ParsedSchema {
     /// The text of the document.
     pub(super) text: String,
     /// The [paths](super::ComputedPath) whose initial values only the class's code can tell.
-    pub(super) computed: Vec<String>,
+    pub(super) computed: BTreeSet<String>,
+    /// Whether the search for computed members has exceeded its limit, so that `computed` has none.
+    pub(super) has_untracked_members: bool,
+    /// The size that counts towards [`CACHED_BYTES_MAX`].
+    bytes: usize,
     /// The JSON text of each field's `default`. The document would round large numbers.
     defaults: BTreeMap<String, Bytes>,
 }
@@ -51,19 +55,27 @@ impl ParsedSchema {
             let keys = document[keyword].as_array().into_iter().flatten();
             keys.filter_map(Value::as_str).map(str::to_owned).collect()
         };
-        let mut computed = keys("computedFields");
+        let mut computed = BTreeSet::from_iter(keys("computedFields"));
         for key in computed.iter().chain(&keys("computed")) {
             defaults.remove(key);
         }
-        computed.extend(computed_members(&document));
+        let members = if text.contains(COMPUTED_KEYWORD) {
+            computed_members(&document)
+        } else {
+            Some(Vec::new())
+        };
+        let has_untracked_members = members.is_none();
+        computed.extend(members.into_iter().flatten());
         let parsed = Arc::new(Self {
+            has_untracked_members,
+            bytes: text.len() + computed.iter().map(String::len).sum::<usize>(),
             document,
             text: text.to_owned(),
             computed,
             defaults,
         });
         let mut cache = CACHE.write().unwrap_or_else(PoisonError::into_inner);
-        if cache.keys().map(String::len).sum::<usize>() + text.len() > CACHED_BYTES_MAX {
+        if cache.values().map(|it| it.bytes).sum::<usize>() + parsed.bytes > CACHED_BYTES_MAX {
             cache.clear();
         }
         cache.insert(text.to_owned(), parsed.clone());
@@ -76,7 +88,7 @@ impl ParsedSchema {
     }
 
     pub(super) fn is_computed(&self, path: &str) -> bool {
-        self.computed.iter().any(|computed| computed == path)
+        self.computed.contains(path)
     }
 }
 

@@ -3,7 +3,7 @@
 //! `scripts/old-programs` also runs these tests with the components of the last release, except
 //! those of `stored_strings`. Some of those components store strings without the quotes of JSON.
 
-use oprc_tests::{Class, Server, embedded, eventually, guests};
+use oprc_tests::{Class, Server, embedded, eventually, guests, root};
 use oprc_types::error::Code;
 use serde_json::json;
 
@@ -126,7 +126,13 @@ async fn order_and_audit(server: Server) {
     late.invoke("pay", json!({}))
         .await
         .problem(Code::FunctionError);
-    assert!(late.fields().await.get("reminded").is_some());
+    let is_released = guests::source() != root();
+    let (reminded, quote) = if is_released {
+        (json!({ "$text": "yes" }), "")
+    } else {
+        (json!(true), "\"")
+    };
+    assert_eq!(late.fields().await["reminded"], reminded);
     eventually("the reserved items are back in stock", || async {
         (stock.fields().await["left"] == 3).then_some(())
     })
@@ -153,22 +159,24 @@ async fn order_and_audit(server: Server) {
         lines
             .iter()
             .filter(|line| line.contains(object))
-            .map(|line| line.replace('"', ""))
+            .copied()
             .collect::<Vec<_>>()
     };
     let name = &class.name;
+    let [placed, paid, expired] =
+        ["placed", "paid", "expired"].map(|status| format!("{quote}{status}{quote}"));
     assert_eq!(
         of("/paid"),
         [
-            format!("{name}/paid version 1: status from nothing to placed"),
-            format!("{name}/paid version 2: status from placed to paid"),
+            format!("{name}/paid version 1: status from nothing to {placed}"),
+            format!("{name}/paid version 2: status from {placed} to {paid}"),
         ]
     );
     assert_eq!(
         of("/late"),
         [
-            format!("{name}/late version 1: status from nothing to placed"),
-            format!("{name}/late version 3: status from placed to expired"),
+            format!("{name}/late version 1: status from nothing to {placed}"),
+            format!("{name}/late version 3: status from {placed} to {expired}"),
         ]
     );
 }

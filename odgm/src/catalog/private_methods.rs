@@ -22,15 +22,23 @@ pub(super) fn check_private_methods(
     state: &CatalogState,
     deployed: &[Deployed],
 ) -> Result<(), Problem> {
-    let new = || deployed.iter().map(|it| &it.class);
-    let is_kept = |class: &&Class| new().all(|it| it.name != class.name);
-    for own in new().flat_map(Class::variants) {
+    // A new canary leaves the stable version in place.
+    let is_replaced = |stored: &Class| {
+        let is_stable = || state.current(&stored.name).map(|it| it.version) == Some(stored.version);
+        let mut changes = deployed.iter().filter(|it| it.class.name == stored.name);
+        changes.any(|it| it.canary_percent == 0 || !is_stable())
+    };
+    let new = || deployed.iter().flat_map(|it| it.class.variants());
+    for own in new() {
+        let shares = |it: &&Class| {
+            it.digest == own.digest
+                && it.name != own.name
+                && it.settings.team() == own.settings.team()
+        };
         let stored = state.classes.values().filter_map(ClassEntry::current);
-        let sharing = (stored.filter(is_kept).chain(new()))
-            .flat_map(Class::variants)
-            .filter(|it| it.digest == own.digest && it.name != own.name)
-            .filter(|it| it.settings.team() == own.settings.team());
-        for other in sharing {
+        let stored = stored.flat_map(Class::variants).filter(shares);
+        let kept = stored.filter(|it| !is_replaced(it));
+        for other in kept.chain(new().filter(shares)) {
             check_hides(own, other)?;
             check_hides(other, own)?;
         }
@@ -67,4 +75,39 @@ fn is_private(class: &Class, method: &str) -> bool {
     let own = class.settings.private_methods.iter();
     let mut names = own.flat_map(|it| [it.as_str(), it.split_once('.').map_or("", |it| it.1)]);
     names.any(|own| loose_names::compare(own, method).is_eq())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::catalog::ExportChoice;
+
+    use super::*;
+    use crate::catalog::records::{CanaryRecord, CatalogCommand, DeployRecord, TogetherRecord};
+    use crate::catalog::test_catalog::TestCatalog;
+
+    #[test]
+    fn stable_version_counts_beside_its_new_canary() {
+        let class = |name: &str, digest: &'static str| DeployRecord {
+            class: name.into(),
+            digest: digest.into(),
+            ..DeployRecord::default()
+        };
+        let mut meter = class("Meter", "shared");
+        meter.settings.private_methods = vec!["reset".into()];
+        meter.settings.exports = Some(ExportChoice {
+            interface: Some("meter".into()),
+            ..ExportChoice::default()
+        });
+        let mut catalog = TestCatalog::with_nodes(1);
+        for deploy in [meter.clone(), class("Plain", "own")] {
+            catalog.run(&CatalogCommand::Deploy(deploy)).unwrap();
+        }
+
+        meter.digest = "next".into();
+        let canary = |deploy| CatalogCommand::Canary(CanaryRecord { deploy, share: 10 }).into();
+        let parts = vec![canary(meter), canary(class("Plain", "shared"))];
+        let refusal = catalog.run(&CatalogCommand::Together(TogetherRecord { parts }));
+        assert!(refusal.unwrap_err().detail.ends_with("private in Meter"));
+    }
 }

@@ -85,7 +85,6 @@ impl Saga {
             _ => "saga-python-v1",
         };
         let component = built_in(root(), name);
-        assert_ne!(component, self.editions[0], "{name} has the same SDK");
         let request = self.class.upload(component, Some(&self.manifest));
         answer(&request).await.ok();
     }

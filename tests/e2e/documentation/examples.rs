@@ -1,11 +1,13 @@
 //! The examples behave as their documentation says.
 //!
-//! `scripts/old-programs` also runs these tests with the components of the last release, except
-//! those of `stored_strings`. Some of those components store strings without the quotes of JSON.
+//! `scripts/old-programs` also runs these tests with the components of a release, except the
+//! test `stored_strings`. Some components of 0.2.0-dev store strings without the quotes of JSON.
 
-use oprc_tests::{Class, Server, embedded, eventually, guests, root};
+use oprc_tests::{Class, Server, embedded, eventually, guests};
 use oprc_types::error::Code;
 use serde_json::json;
+
+use super::old_programs::is_release;
 
 embedded!(
     account,
@@ -126,8 +128,7 @@ async fn order_and_audit(server: Server) {
     late.invoke("pay", json!({}))
         .await
         .problem(Code::FunctionError);
-    let is_released = guests::source() != root();
-    let (reminded, quote) = if is_released {
+    let (reminded, quote) = if is_release("0.2.0-dev") {
         (json!({ "$text": "yes" }), "")
     } else {
         (json!(true), "\"")

@@ -1,4 +1,4 @@
-//! The tutorials, the guide and the examples of the last release work with today's program: as the
+//! The tutorials, the guide and the examples of a release work with today's program: as the
 //! release has built them, and rebuilt with today's SDKs. `scripts/old-programs` provides the
 //! release. `OPRC_TEST_PAGE` selects the pages whose paths contain its text.
 //!
@@ -35,6 +35,8 @@ struct Differences {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Difference {
+    /// The version of the release that has the files.
+    release: String,
     files: Vec<String>,
     /// Absent if it applies to both builds.
     sdks: Option<Sdks>,
@@ -74,6 +76,11 @@ fn changelog_describes_each_difference() {
     }
 }
 
+/// Whether `scripts/old-programs` runs the programs of this version.
+pub(super) fn is_release(version: &str) -> bool {
+    env::var("OPRC_TEST_RELEASE").is_ok_and(|it| it == version)
+}
+
 fn differences() -> Vec<Difference> {
     let text = fs::read_to_string(root().join("tests/e2e/documentation/old_programs.toml"));
     let all: Differences = toml::from_str(&text.unwrap()).unwrap();
@@ -95,7 +102,7 @@ impl Trial {
             "scripts/old-programs names the release"
         );
         let mut differences = differences();
-        differences.retain(|it| it.sdks.is_none_or(|only| only == sdks));
+        differences.retain(|it| is_release(&it.release) && it.sdks.is_none_or(|only| only == sdks));
         Self {
             sdks,
             program,

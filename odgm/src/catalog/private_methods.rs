@@ -82,7 +82,6 @@ fn is_private(class: &Class, method: &str) -> bool {
 mod tests {
     use oprc_types::catalog::ExportChoice;
 
-    use super::*;
     use crate::catalog::records::{CanaryRecord, CatalogCommand, DeployRecord, TogetherRecord};
     use crate::catalog::test_catalog::TestCatalog;
 

@@ -128,10 +128,10 @@ async fn order_and_audit(server: Server) {
     late.invoke("pay", json!({}))
         .await
         .problem(Code::FunctionError);
-    let (reminded, quote) = if is_release("0.2.0-dev") {
-        (json!({ "$text": "yes" }), "")
+    let reminded = if is_release("0.2.0-dev") {
+        json!({ "$text": "yes" })
     } else {
-        (json!(true), "\"")
+        json!(true)
     };
     assert_eq!(late.fields().await["reminded"], reminded);
     eventually("the reserved items are back in stock", || async {
@@ -142,6 +142,11 @@ async fn order_and_audit(server: Server) {
         paid.invoke("status", json!({})).await.expect(200).json(),
         "paid"
     );
+    check_audit_log(&audit, &class.name).await;
+}
+
+/// Checks the lines that the trigger of the class `name` has written for the two orders.
+async fn check_audit_log(audit: &Class, name: &str) {
     let log = audit.object("orders");
     let fields = eventually("the log has four entries", || async {
         let reply = log.get().await;
@@ -163,7 +168,7 @@ async fn order_and_audit(server: Server) {
             .copied()
             .collect::<Vec<_>>()
     };
-    let name = &class.name;
+    let quote = if is_release("0.2.0-dev") { "" } else { "\"" };
     let [placed, paid, expired] =
         ["placed", "paid", "expired"].map(|status| format!("{quote}{status}{quote}"));
     assert_eq!(

@@ -36,7 +36,7 @@ pub(crate) enum Lane {
     Cluster,
     /// The other tests of real processes.
     EndToEnd,
-    /// Unit tests, and the tests of single crates.
+    /// Unit tests, the tests of single crates, and the fixtures, whose servers mostly wait.
     Crates,
     /// These would leave the processors idle at the end of another lane.
     Waiting,
@@ -60,7 +60,7 @@ impl Lane {
             Self::Computing
         } else if name.starts_with("tests/e2e guest_languages::") {
             Self::Languages
-        } else if name.starts_with("tests/e2e ") || name.starts_with("tests/fixtures ") {
+        } else if name.starts_with("tests/e2e ") {
             Self::EndToEnd
         } else if name.starts_with("tests/cluster ") {
             Self::Cluster

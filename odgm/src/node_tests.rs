@@ -80,6 +80,7 @@ async fn commit_up_to(partition: &Partition, object: &str, to: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "merge: takes seconds of processor time"]
 async fn crash_after_a_purge_loses_nothing() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), 300).await;

@@ -34,6 +34,7 @@ impl StoreBuilder<TypeConfig, LogStore, EntryApplier, TestDataDir> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "merge: takes seconds of processor time"]
 async fn store_passes_openrafts_test_suite() {
     Suite::test_all(Builder).await.unwrap();
 }

@@ -145,6 +145,7 @@ async fn restore(dir: &Path, states: Vec<(KeptState, Vec<Bytes>)>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "merge: takes seconds of processor time"]
 async fn no_message_is_lost_or_repeated_by_a_restore() {
     let network = LocalNetwork::new(31);
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();

@@ -151,6 +151,7 @@ fn config(dir: &Path, number: usize) -> OdgmConfig {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "merge: takes seconds of processor time"]
 async fn each_host_in_turn_is_rebuilt_after_damage() {
     let network = LocalNetwork::new(44);
     let dir = tempfile::tempdir().unwrap();

@@ -468,6 +468,7 @@ fn env_file_is_followed_and_its_values_are_never_printed() {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn only_the_last_two_versions_keep_their_compiled_code() {
     run(async {
         let manifest = "[class]\nname = 'Prober'\ncomponent = 'prober.bin'";

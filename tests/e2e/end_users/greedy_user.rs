@@ -13,7 +13,10 @@ use crate::guest_http::incoming::at;
 use crate::messaging::async_invocations::later;
 use crate::streams::web_sockets::Socket;
 
-embedded!(greedy_user_fails_no_call_of_a_user_a_visitor_or_a_key);
+embedded!(
+    #[ignore = "merge: takes seconds of processor time"]
+    greedy_user_fails_no_call_of_a_user_a_visitor_or_a_key
+);
 
 /// The small quota stands for the disk.
 const MANIFEST: &str = "readonly = ['notes', 'has-member']

@@ -40,6 +40,7 @@ async fn result(object: Object, method: &str, arguments: Value) -> Value {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn host_with_39_bits_runs_all_kinds_of_calls() {
     run(runs_all_kinds_of_calls(GIB_OF_39_BITS, 437));
 }

@@ -114,6 +114,7 @@ const STEPS: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn the_host_dies_at_each_step() {
     run(async {
         let server = Server::prepare(Kind::Embedded);

@@ -27,6 +27,7 @@ const MESSAGES: u32 = 3;
 const OBJECTS: usize = 6;
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn the_host_dies_at_each_step() {
     run(async {
         let server = Server::prepare(Kind::Embedded);

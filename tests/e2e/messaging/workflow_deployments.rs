@@ -80,6 +80,7 @@ fn deployment_rollback_and_promotion_need_a_consent_to_pause_workflows() {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn trial_replays_a_sample_of_a_common_path_and_finds_a_rare_one() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

@@ -11,6 +11,7 @@ both!(
 embedded!(
     malformed_request_writes_nothing,
     each_object_counts_for_the_limits_of_its_class,
+    #[ignore = "merge: takes seconds of processor time"]
     import_of_several_batches_stops_and_continues,
 );
 

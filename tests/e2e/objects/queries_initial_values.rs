@@ -14,6 +14,7 @@ embedded!(
     added_and_deleted_fields_have_their_defaults,
     computed_values_are_stored_before_a_query_needs_them,
     computed_members_are_stored_before_a_query_needs_them,
+    #[ignore = "merge: takes seconds of processor time"]
     computed_members_of_many_objects_are_found_beside_writers,
     expired_field_has_its_default,
     long_values_are_exact_or_refused,

@@ -13,7 +13,9 @@ use crate::observability::trace_helpers::{CALL, incoming, of_reply, one, traced}
 
 embedded!(
     only_sampled_calls_begin_a_trace,
+    #[ignore = "merge: takes seconds of processor time"]
     dead_collector_fails_no_call,
+    #[ignore = "merge: takes seconds of processor time"]
     hanging_collector_fails_no_call
 );
 

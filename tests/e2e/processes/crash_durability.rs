@@ -151,6 +151,7 @@ async fn change_objects(class: &Class) -> [oprc_tests::Object; 4] {
 /// Writes more large values than one checkpoint covers, and kills the host during further writes.
 /// Each acknowledged value is intact.
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn large_values() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

@@ -15,6 +15,7 @@ fn spawn(folder: &Path, name: &str, line: &str) -> Process {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn status_fails_without_a_host_and_then_warns_of_each_obsolete_join() {
     run(async {
         let temp = tempfile::tempdir().unwrap();

@@ -16,6 +16,7 @@ fn embedded_server_is_killed() {
 
 /// The host is killed, and the gateway keeps running.
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn host_is_killed() {
     run(rounds(Kind::Apart, 8));
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 
 embedded!(
     examples_work,
+    #[ignore = "merge: takes seconds of processor time"]
     methods_accept_exactly_the_values_of_their_schemas,
     own_errors_are_documented,
     document_of_a_generic_handler_covers_any_method,

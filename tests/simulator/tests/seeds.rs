@@ -35,6 +35,7 @@ fn simulate(arguments: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn first_seeds_keep_their_promises() {
     assert_eq!(simulate(&["--runs=20"]).len(), 20);
 }

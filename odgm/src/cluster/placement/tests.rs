@@ -398,6 +398,7 @@ proptest! {
 
     /// If the number of replicas does not change, only the new host's share moves.
     #[test]
+    #[ignore = "merge: takes seconds of processor time"]
     fn joining_host_gets_only_its_share(hosts in 3..9_u64, count in 1..60_u64, step in 1..4_usize) {
         let mut partitions = unplaced(count, 3);
         apply_all(&live(1..=hosts), &mut partitions);

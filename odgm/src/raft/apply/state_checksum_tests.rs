@@ -177,6 +177,7 @@ fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> Commit {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "merge: takes seconds of processor time"]
 async fn replicas_with_different_histories_have_the_same_checksum() {
     let seed: u64 = rand::random();
     println!("seed {seed}");

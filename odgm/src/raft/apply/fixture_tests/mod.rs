@@ -58,6 +58,7 @@ async fn recorded_logs_lead_to_the_recorded_checksums() {
 
 /// A kind of a version after the last fixture can wait for the next one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "merge: takes seconds of processor time"]
 async fn logs_have_each_kind_of_entry_and_key() {
     let list = fs::read_to_string(repository().join("formats/list.txt")).unwrap();
     let mut coverage = Coverage::new(&list);

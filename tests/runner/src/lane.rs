@@ -14,13 +14,22 @@ use std::time::Duration;
 
 use crate::priority::Priority;
 
-/// Parts of the names of tests that wait for half a minute or more, and compute next to nothing.
-const WAITING: [&str; 5] = [
+/// Parts of the names of tests that wait for about 15 s or more, and compute next to nothing.
+const WAITING: [&str; 14] = [
     "::upgrade_cuts_no_long_call_and_repeats_no_post",
     "::slow_bucket::waits_",
     "mesh/integration ",
     "::schedule_runs_in_time_and_is_listed",
     "::task_streams_for_two_minutes",
+    "::accepted_calls_survive_a_host_crash",
+    "::component_for_wasi_0_3_runs_with_the_same_rules",
+    "::error_codes_match_across_protocols",
+    "::every_protocol_has_the_same_outcome",
+    "::gateway_can_start_first",
+    "::gateway_survives_a_host_restart",
+    "::permissions_and_origins_are_checked",
+    "::stalled_body_times_out",
+    "::streams_end_with_their_token",
 ];
 /// Parts of the names of tests that run in simulated time, or have no time at all.
 const COMPUTING: [&str; 3] = [

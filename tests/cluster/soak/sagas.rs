@@ -10,6 +10,7 @@ use bytes::Bytes;
 use oprc_tests::{
     BackgroundLoad, Class, Cluster, Http, LoadStopped, Object, guests, root, unique, within,
 };
+use oprc_types::version::ClusterVersion;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -78,13 +79,17 @@ impl Saga {
     }
 
     /// Deploys the first edition as this repository's SDK builds it, whatever [`guests::source`].
-    pub(super) async fn deploy_rebuilt(&self) {
+    /// Only a release of the newest cluster version can have the same SDK as this repository.
+    pub(super) async fn deploy_rebuilt(&self, release: ClusterVersion) {
         let name = match self.language {
             "Rust" => "saga",
             "TypeScript" => "saga-ts-v1",
             _ => "saga-python-v1",
         };
         let component = built_in(root(), name);
+        if release < ClusterVersion::NEWEST {
+            assert!(component != self.editions[0], "{name} has the same SDK");
+        }
         let request = self.class.upload(component, Some(&self.manifest));
         answer(&request).await.ok();
     }

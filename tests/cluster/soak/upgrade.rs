@@ -115,7 +115,8 @@ fn old_release_is_upgraded_without_a_failed_call() {
         round.stop_and_check().await;
 
         // The code of today's SDKs continues the workflows that the old ones have begun.
-        join_all(workloads.sagas.iter().map(Saga::deploy_rebuilt)).await;
+        let sagas = workloads.sagas.iter();
+        join_all(sagas.map(|saga| saga.deploy_rebuilt(old_version))).await;
         join_all(waiting.iter().map(Order::ship)).await;
         // The following steps kill processes, so their requests do not count.
         upgrade.add_traffic();

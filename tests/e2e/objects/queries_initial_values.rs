@@ -258,7 +258,7 @@ async fn list_fails_no_query_for_other_objects(server: Server) {
 }
 
 async fn live_query_follows_defaults_and_declared_orders(server: Server) {
-    let manifest = indexes(&["level", "price", "seen"]);
+    let manifest = indexes(&["level", "price", "seen"]) + &index("by-id", &["meta#/id"]);
     for (request, entering) in [
         (
             json!({ "where": { "seen": false } }),
@@ -271,6 +271,10 @@ async fn live_query_follows_defaults_and_declared_orders(server: Server) {
         (
             json!({ "where": { "level": { "gt": "low" } } }),
             json!({ "level": "high" }),
+        ),
+        (
+            json!({ "where": { "meta#/id": "a" } }),
+            json!({ "serial": "", "label": "", "meta": {} }),
         ),
     ] {
         let class = Class::deploy(&server, "Task", guests::initial_values(), &manifest).await;

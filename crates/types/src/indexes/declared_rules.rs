@@ -181,28 +181,27 @@ impl Class {
             state = DeclaredState::new(canary.class.state.as_ref());
         }
         let mut rule = state.rule_of(field);
-        rule.is_computed = self.computes(field.key());
-        rule.computed_members.retain(|path| self.computes(path));
+        let computes = self.computes();
+        rule.is_computed = computes(field.key());
+        rule.computed_members.retain(|path| computes(path));
         rule
     }
 
-    /// Whether an upgrade stores an initial value at this path, whichever version serves the
-    /// object.
-    fn computes(&self, path: &str) -> bool {
-        let canary = self.canary.as_ref();
-        DeclaredState::new(self.state.as_ref()).0.is_computed(path)
-            && canary.is_none_or(|canary| canary.class.computes(path))
+    /// Returns a test of whether an upgrade stores an initial value at a path, whichever version
+    /// serves the object.
+    fn computes(&self) -> impl Fn(&str) -> bool {
+        let states = self.variants().map(|it| it.state.as_ref());
+        let states: Vec<_> = states.map(DeclaredState::new).collect();
+        move |path| states.iter().all(|state| state.0.is_computed(path))
     }
 
     /// The paths that an upgrade [computes](Self::computes) in the fields with these keys.
     pub(super) fn computed_paths_in(&self, keys: &[String]) -> Vec<String> {
         let state = DeclaredState::new(self.state.as_ref());
-        let canary = self.canary.as_ref();
-        let canary = canary.map(|canary| DeclaredState::new(canary.class.state.as_ref()));
+        let computes = self.computes();
         let is_wanted = |path: &&String| {
             let key = ComputedPath::parse(path).key;
-            keys.iter().any(|wanted| wanted == key)
-                && canary.as_ref().is_none_or(|it| it.0.is_computed(path))
+            keys.iter().any(|wanted| wanted == key) && computes(path)
         };
         state.0.computed.iter().filter(is_wanted).cloned().collect()
     }

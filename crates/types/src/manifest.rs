@@ -365,6 +365,7 @@ impl Manifest {
                 },
                 private_methods: check_methods("private", class.private)?,
                 has_authorize: false, // the deployment looks it up in the component
+                component_interfaces: Vec::new(),
                 colocate: class
                     .colocate
                     .map_or(Colocation::None, |_| Colocation::Prefix)

@@ -1,8 +1,8 @@
 //! Rejects a change after which one class would offer a private method of another class.
 //!
-//! A class without the key `interface` has the functions of all interfaces of its component as its
-//! methods. The leader checks the result of the whole command, so the check covers rollbacks,
-//! promotions and concurrent deployments too.
+//! If a component has several interfaces, a class without the key `interface` has the functions of
+//! all of them as its methods. The leader checks the result of the whole command, so the check
+//! covers rollbacks, promotions and concurrent deployments too.
 
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -46,9 +46,10 @@ pub(super) fn check_private_methods(
     Ok(())
 }
 
-/// Checks that `class` offers no private method of the interface that `owner` has chosen.
+/// Checks that `class` does not offer a private method of `owner` for lack of the key `interface`.
 fn check_hides(class: &Class, owner: &Class) -> Result<(), Problem> {
-    if has_interface(class) || !has_interface(owner) {
+    let interfaces = &owner.settings.component_interfaces;
+    if class.settings.interface().is_some() || interfaces.is_empty() {
         return Ok(());
     }
     let mut private = owner.settings.private_methods.iter();
@@ -61,13 +62,11 @@ fn check_hides(class: &Class, owner: &Class) -> Result<(), Problem> {
         "class {class} has the functions of all interfaces as its methods, also `{method}`, which \
          is private in {owner}"
     );
-    let hint = format!("set `interface` in the table of {class}, and deploy that class");
+    let hint = format!(
+        "set `interface` in the table of {class} to one of {}, and deploy that class",
+        interfaces.join(", ")
+    );
     Err(Problem::not_run(Code::Invalid, detail).hint(hint))
-}
-
-fn has_interface(class: &Class) -> bool {
-    let choice = class.settings.exports.as_ref();
-    choice.is_some_and(|it| it.interface.is_some())
 }
 
 /// In a class without `interface`, a method can have the name of its interface before its own name.
@@ -80,8 +79,6 @@ fn is_private(class: &Class, method: &str) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use oprc_types::catalog::ExportChoice;
-
     use crate::catalog::records::{CanaryRecord, CatalogCommand, DeployRecord, TogetherRecord};
     use crate::catalog::test_catalog::TestCatalog;
 
@@ -94,10 +91,7 @@ mod tests {
         };
         let mut meter = class("Meter", "shared");
         meter.settings.private_methods = vec!["reset".into()];
-        meter.settings.exports = Some(ExportChoice {
-            interface: Some("meter".into()),
-            ..ExportChoice::default()
-        });
+        meter.settings.component_interfaces = vec!["ledger".into(), "meter".into()];
         let mut catalog = TestCatalog::with_nodes(1);
         for deploy in [meter.clone(), class("Plain", "own")] {
             catalog.run(&CatalogCommand::Deploy(deploy)).unwrap();

@@ -281,6 +281,29 @@ async fn separate_deployments_do_not_expose_a_private_method(kind: Kind) {
     assert_has(&refusal["detail"], &private_in_meter);
 }
 
+async fn classes_without_an_interface_must_agree_on_a_private_method(kind: Kind) {
+    let server = Server::start(kind).await;
+    let private = "private = ['closePeriod']";
+    let meter = Class::deploy(&server, "Meter", guests::departments(), private).await;
+    let plain = Class::deploy(&server, "Plain", guests::departments(), private).await;
+    let exposing = plain.redeploy(guests::departments(), "").await;
+    let refusal = exposing.problem(Code::Invalid);
+    assert_has(&refusal["detail"], &format!("private in {}", meter.name));
+    assert_has(&refusal["hint"], "test:departments/ledger");
+
+    // With a single interface, a class cannot get the methods of another class by mistake.
+    Class::deploy(
+        &server,
+        "Closed",
+        guests::counter(),
+        "private = ['increment']",
+    )
+    .await;
+    let open = Class::deploy(&server, "Open", guests::counter(), "").await;
+    let reply = open.object("o").invoke("increment", json!([1])).await;
+    assert_eq!(reply.expect(200).json(), 1);
+}
+
 async fn concurrent_deployments_do_not_expose_a_private_method(kind: Kind) {
     let server = Server::start(kind).await;
     let plain = Class::deploy(&server, "Plain", guests::departments(), LEDGER).await;
@@ -300,6 +323,7 @@ async fn concurrent_deployments_do_not_expose_a_private_method(kind: Kind) {
 
 embedded!(
     separate_deployments_do_not_expose_a_private_method,
+    classes_without_an_interface_must_agree_on_a_private_method,
     concurrent_deployments_do_not_expose_a_private_method,
     keys_outlast_an_upload_without_a_manifest_and_a_restart,
     class_with_an_interface_gets_the_handler_and_the_rule_only_on_request,

@@ -26,6 +26,7 @@ impl ClassSettings {
     pub fn of_manifest(&self) -> Self {
         let mut settings = self.clone();
         settings.has_authorize = false;
+        settings.component_interfaces.clear();
         for index in &mut settings.indexes {
             index.rules.clear();
         }

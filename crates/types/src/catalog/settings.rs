@@ -127,6 +127,10 @@ pub struct ClassSettings {
     /// `Feature::ManifestExports`.
     #[prost(btree_map = "string, string", tag = "54")]
     pub method_docs: BTreeMap<String, String>,
+    /// The interfaces of the component, if it has several and the manifest has private methods.
+    /// The component's other classes must hide these methods. `Feature::ManifestExports`.
+    #[prost(string, repeated, tag = "55")]
+    pub component_interfaces: Vec<String>,
 }
 
 /// The exports that a manifest chooses for its class. `Feature::ManifestExports`.
@@ -157,6 +161,11 @@ impl ClassSettings {
     /// Returns where the class may connect. Fails like [`EgressPolicy::parse`].
     pub fn egress_policy(&self) -> Result<EgressPolicy, String> {
         EgressPolicy::parse(&self.http_origins, &self.networks)?.with_tcp(&self.tcp_addresses)
+    }
+
+    /// See [`ExportChoice::interface`].
+    pub fn interface(&self) -> Option<&str> {
+        self.exports.as_ref()?.interface.as_deref()
     }
 
     /// See [`HttpSettings::public`].

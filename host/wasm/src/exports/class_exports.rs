@@ -117,10 +117,9 @@ impl ComponentExports {
             .then(|| warning.to_owned())
     }
 
-    /// Lists the interfaces, if there are several and `choice` names none of them.
-    pub(crate) fn unchosen_interfaces(&self, choice: Option<&ExportChoice>) -> Option<String> {
-        let has_all = choice.is_none_or(|it| it.interface.is_none());
-        (has_all && self.selectable.len() > 1).then(|| self.selectable_names())
+    /// Returns the names of the interfaces, if there are several.
+    pub(crate) fn several_interfaces(&self) -> Option<Vec<String>> {
+        (self.selectable.len() > 1).then(|| self.selectable.keys().cloned().collect())
     }
 
     fn selectable_names(&self) -> String {

@@ -167,6 +167,9 @@ impl LoadedComponent {
         let interface = self.exports.interface(class, choice)?;
         let mut methods = interface.describe(&self.type_names);
         settings.has_authorize = self.exports.authorize(class, choice).is_some();
+        let interfaces = self.exports.several_interfaces();
+        let has_private = !settings.private_methods.is_empty();
+        settings.component_interfaces = interfaces.filter(|_| has_private).unwrap_or_default();
         declared.apply(class, settings, &mut methods)?;
         let of_manifest = Some(&settings.doc).filter(|doc| !doc.is_empty());
         let doc = of_manifest.or(declared.doc.as_ref());
@@ -195,7 +198,11 @@ impl LoadedComponent {
 
     /// Lists the exported interfaces, if there are several and `settings` choose none of them.
     pub fn unchosen_interfaces(&self, settings: &ClassSettings) -> Option<String> {
-        self.exports.unchosen_interfaces(settings.exports.as_ref())
+        let interfaces = self.exports.several_interfaces()?;
+        settings
+            .interface()
+            .is_none()
+            .then(|| interfaces.join(", "))
     }
 
     /// Returns the names of its classes, if it has several.

@@ -181,27 +181,22 @@ impl Class {
             state = DeclaredState::new(canary.class.state.as_ref());
         }
         let mut rule = state.rule_of(field);
-        let computes = self.computes();
-        rule.is_computed = computes(field.key());
-        rule.computed_members.retain(|path| computes(path));
+        let computed = self.computed_paths_in(&[field.key()]);
+        rule.is_computed = computed.iter().any(|path| path == field.key());
+        rule.computed_members.retain(|path| computed.contains(path));
         rule
     }
 
-    /// Returns a test of whether an upgrade stores an initial value at a path, whichever version
-    /// serves the object.
-    fn computes(&self) -> impl Fn(&str) -> bool {
-        let states = self.variants().map(|it| it.state.as_ref());
-        let states: Vec<_> = states.map(DeclaredState::new).collect();
-        move |path| states.iter().all(|state| state.0.is_computed(path))
-    }
-
-    /// The paths that an upgrade [computes](Self::computes) in the fields with these keys.
-    pub(super) fn computed_paths_in(&self, keys: &[String]) -> Vec<String> {
+    /// The paths in the fields with these keys at which an upgrade stores an initial value,
+    /// whichever version serves the object.
+    pub(super) fn computed_paths_in(&self, keys: &[impl AsRef<str>]) -> Vec<String> {
         let state = DeclaredState::new(self.state.as_ref());
-        let computes = self.computes();
+        let canary = self.canary.as_ref();
+        let canary = canary.map(|canary| DeclaredState::new(canary.class.state.as_ref()));
         let is_wanted = |path: &&String| {
             let key = ComputedPath::parse(path).key;
-            keys.iter().any(|wanted| wanted == key) && computes(path)
+            keys.iter().any(|wanted| wanted.as_ref() == key)
+                && canary.as_ref().is_none_or(|it| it.0.is_computed(path))
         };
         state.0.computed.iter().filter(is_wanted).cloned().collect()
     }

@@ -1,8 +1,8 @@
 //! Rejects a change after which one class would offer a private method of another class.
 //!
-//! If a component has several interfaces, a class without the key `interface` has the functions of
-//! all of them as its methods. The leader checks the result of the whole command, so the check
-//! covers rollbacks, promotions and concurrent deployments too.
+//! A class without the key `interface` has the functions of all interfaces of its component as its
+//! methods. The leader checks the result of the whole command, so the check covers rollbacks,
+//! promotions and concurrent deployments too.
 
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
@@ -49,7 +49,9 @@ pub(super) fn check_private_methods(
 /// Checks that `class` does not offer a private method of `owner` for lack of the key `interface`.
 fn check_hides(class: &Class, owner: &Class) -> Result<(), Problem> {
     let interfaces = &owner.settings.component_interfaces;
-    if class.settings.interface().is_some() || interfaces.is_empty() {
+    // Classes that could choose nothing are plain copies, which may differ in what is private.
+    let has_choice = owner.settings.interface().is_some() || !interfaces.is_empty();
+    if class.settings.interface().is_some() || !has_choice {
         return Ok(());
     }
     let mut private = owner.settings.private_methods.iter();
@@ -62,10 +64,12 @@ fn check_hides(class: &Class, owner: &Class) -> Result<(), Problem> {
         "class {class} has the functions of all interfaces as its methods, also `{method}`, which \
          is private in {owner}"
     );
-    let hint = format!(
-        "set `interface` in the table of {class} to one of {}, and deploy that class",
-        interfaces.join(", ")
-    );
+    let remedy = if interfaces.is_empty() {
+        format!("add `{method}` to `private`")
+    } else {
+        format!("set `interface` to one of {}", interfaces.join(", "))
+    };
+    let hint = format!("in the table of {class}, {remedy}, and deploy that class");
     Err(Problem::not_run(Code::Invalid, detail).hint(hint))
 }
 
@@ -79,16 +83,39 @@ fn is_private(class: &Class, method: &str) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::catalog::ExportChoice;
+
     use crate::catalog::records::{CanaryRecord, CatalogCommand, DeployRecord, TogetherRecord};
     use crate::catalog::test_catalog::TestCatalog;
 
-    #[test]
-    fn stable_version_counts_beside_its_new_canary() {
-        let class = |name: &str, digest: &'static str| DeployRecord {
+    fn class(name: &str, digest: &'static str) -> DeployRecord {
+        DeployRecord {
             class: name.into(),
             digest: digest.into(),
             ..DeployRecord::default()
-        };
+        }
+    }
+
+    #[test]
+    fn private_method_of_the_only_interface_is_protected_if_its_class_names_that_interface() {
+        let mut meter = class("Meter", "shared");
+        meter.settings.private_methods = vec!["reset".into()];
+        meter.settings.exports = Some(ExportChoice {
+            interface: Some("meter".into()),
+            ..ExportChoice::default()
+        });
+        let mut catalog = TestCatalog::with_nodes(1);
+        catalog.run(&CatalogCommand::Deploy(meter)).unwrap();
+
+        let mut plain = class("Plain", "shared");
+        let refusal = catalog.run(&CatalogCommand::Deploy(plain.clone()));
+        assert!(refusal.unwrap_err().detail.ends_with("private in Meter"));
+        plain.settings.private_methods = vec!["reset".into()];
+        catalog.run(&CatalogCommand::Deploy(plain)).unwrap();
+    }
+
+    #[test]
+    fn stable_version_counts_beside_its_new_canary() {
         let mut meter = class("Meter", "shared");
         meter.settings.private_methods = vec!["reset".into()];
         meter.settings.component_interfaces = vec!["ledger".into(), "meter".into()];

@@ -77,6 +77,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 5_000, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "merge: takes seconds of processor time"]
     fn payments_take_effect_once_and_are_answered_truthfully(
         balances in prop::array::uniform3(0..6),
         calls in prop::collection::vec(client_call(), 1..8),

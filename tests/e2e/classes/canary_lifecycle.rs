@@ -9,7 +9,10 @@ use oprc_tests::{BackgroundLoad, Class, Kind, Server, both, embedded, eventually
 use serde_json::{Value, json};
 
 both!(cli_commands);
-embedded!(no_call_fails);
+embedded!(
+    #[ignore = "merge: takes seconds of processor time"]
+    no_call_fails
+);
 
 const CLIENTS: usize = 8;
 

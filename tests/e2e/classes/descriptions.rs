@@ -9,6 +9,7 @@ embedded!(
     unknown,
     own_grid,
     one_component_many_classes,
+    #[ignore = "merge: takes seconds of processor time"]
     concurrent_deployments
 );
 

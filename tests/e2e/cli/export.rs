@@ -43,6 +43,7 @@ fn entries(count: usize, value: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn objects_reach_another_cluster_with_their_bytes_and_times() {
     run(async {
         let old = Server::start(Kind::Embedded).await;

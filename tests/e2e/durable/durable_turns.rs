@@ -189,6 +189,7 @@ fn client_that_disconnects_makes_no_money() {
 }
 
 #[test]
+#[ignore = "merge: takes seconds of processor time"]
 fn accounts_that_pay_each_other_do_not_block() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

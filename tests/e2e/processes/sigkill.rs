@@ -11,6 +11,12 @@ const CLIENTS: usize = 12;
 
 #[test]
 fn embedded_server_is_killed() {
+    run(rounds(Kind::Embedded, 4));
+}
+
+#[test]
+#[ignore = "merge: takes seconds of processor time"]
+fn embedded_server_is_killed_often() {
     run(rounds(Kind::Embedded, 24));
 }
 

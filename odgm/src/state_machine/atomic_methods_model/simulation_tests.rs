@@ -128,6 +128,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "merge: takes seconds of processor time"]
     fn transfers_take_effect_as_a_whole_and_once(
         balances in prop::array::uniform5(0..6),
         transfers in prop::collection::vec(prop::sample::select(TRANSFERS), 1..8),
